@@ -78,7 +78,7 @@ def test_columns_of_lines_are_those_of_their_events(seed: int, monkeypatch: pyte
     assert found[1:3] == expected[1:3]
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(10))
 def test_what_is_no_event_is_not_taken_for_one(seed: int) -> None:
     """One byte of a plain line is another, is missing, or is there twice."""
     rng = random.Random(seed)

@@ -279,7 +279,7 @@ def test_times_that_are_no_runs_make_no_endless_report(tmp_path: Path) -> None:
 def test_times_that_go_back_get_a_remark(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     """In our own format too, short and long."""
     lines = OURS.splitlines()
-    for copies in (1, 3_000):
+    for copies in (1, 20_000):
         path = tmp_path / f"{copies}.jsonl"
         events = [json.loads(line) for line in lines * copies]
         for index, event in enumerate(events):

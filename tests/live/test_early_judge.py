@@ -52,7 +52,7 @@ def found_on_the_way(history: bytes, workload: str, rounds: int) -> tuple[list[d
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_no_moment_of_a_valid_history_contradicts_itself(tmp_path, monkeypatch, workload):
     monkeypatch.setattr(early_judge, "LEFT", 100)
-    found, _ = found_on_the_way(recorded(tmp_path, workload, crashes=True, seconds=3.0), workload, 10)
+    found, _ = found_on_the_way(recorded(tmp_path, workload, crashes=True, seconds=3.0), workload, 25)
     assert found == []
 
 

@@ -123,7 +123,7 @@ def test_where_it_cannot_be_taken_out_its_data_stay() -> None:
     assert cluster.safety.violation is None
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(12))
 def test_all_are_replaced_one_after_another_while_somebody_writes(seed: int) -> None:
     """In the end no disk has anything that it had at the beginning, and nothing that was committed is lost."""
     cluster = started(5, seed=seed, snapshot_every_entries=20, trailing_entries=2)

@@ -243,9 +243,9 @@ def test_however_many_kinds_there_are_no_more_faults_are_in_force_at_a_time(shap
     at_a_time = [
         mean(in_force(draw_schedule(Random(seed), kinds, time_limit_s=300, rarity=rarity_of(len(kinds)), shape=shape)))
         for kinds in (few, many)
-        for seed in range(6)
+        for seed in range(10)
     ]
-    assert mean(at_a_time[6:]) < 1.3 * mean(at_a_time[:6])
+    assert mean(at_a_time[10:]) < 1.3 * mean(at_a_time[:10])
 
 
 def in_force(schedule: list[Timed]) -> list[int]:

@@ -64,9 +64,10 @@ def details(event: Event) -> dict[str, Any]:
     return dict(kind.details_of(event.value))
 
 
-def test_faults_strike_at_the_same_times_and_targets() -> None:
+@pytest.mark.parametrize("seed", ["1", "2", "3"])
+def test_faults_strike_at_the_same_times_and_targets(seed: str) -> None:
     kinds = "partition,kill,pause,clock,packets,power,disk"
-    options = ("--seed", "1", "--time-limit", "12")
+    options = ("--seed", seed, "--time-limit", "12")
     first = run("first", *options, "--nemesis", kinds, "--nemesis-interval", "1")
     assert command("schedule", "first", "--out", "s.toml") == 0
     head = Path("s.toml").read_text().splitlines()[1]

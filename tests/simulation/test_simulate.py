@@ -196,13 +196,16 @@ def own_digests() -> list[str]:
     return [simulate(read_plan(FEW | {"time-limit": 10.0, "seed": seed})).digest for seed in range(2)]
 
 
-def test_another_seed_is_another_run() -> None:
-    first, second = own_digests()
-    assert first != second
+def test_the_seed_decides_everything() -> None:
+    first = own_digests()
+    assert own_digests.__wrapped__() == first
+    assert first[0] != first[1]
 
 
-def test_the_same_in_another_process_that_hashes_otherwise() -> None:
-    assert digests(sys.executable, PYTHONHASHSEED="1") == own_digests()
+def test_the_same_in_other_processes_that_hash_otherwise() -> None:
+    first = own_digests()
+    for seed in ("1", "2"):
+        assert digests(sys.executable, PYTHONHASHSEED=seed) == first
 
 
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])

@@ -18,7 +18,7 @@ def one_after_another(*steps: tuple[str, Any, Any]) -> list[Row]:
 def test_a_long_history_is_told_by_one_element() -> None:
     steps: list[tuple[str, Any, Any]] = []
     inside: list[int] = []
-    for element in range(60):
+    for element in range(100):
         steps.append(("add", element, element))
         inside.append(element)
         if element % 3 == 0:
@@ -26,12 +26,12 @@ def test_a_long_history_is_told_by_one_element() -> None:
             inside.remove(element)
         steps.append(("read", None, [*inside]))
     assert check_object("set", operations(one_after_another(*steps))).verdict == "valid"
-    steps.append(("read", None, [*inside, 57]))  # which had been removed
+    steps.append(("read", None, [*inside, 99]))  # which had been removed
     result = check_object("set", operations(one_after_another(*steps)))
     assert result.verdict == "invalid"
     (anomaly,) = result.anomalies
     told = [steps[event // 2][:2] for event in anomaly.operations]
-    assert told == [("add", 57), ("remove", 57), ("read", None)]
+    assert told == [("add", 99), ("remove", 99), ("read", None)]
 
 
 @pytest.mark.parametrize(

@@ -223,7 +223,7 @@ def test_agrees_with_every_placement_at_length(recorded: History) -> None:
     assert (result.verdict is Verdict.VALID) == brute_force(list(recorded.operations))
 
 
-@settings(max_examples=400)
+@settings(max_examples=1000)
 @given(claimed_histories())
 def test_agrees_with_every_placement(recorded: History) -> None:
     result = SequentialByIndex().check(Recording(recorded), Budget())

@@ -104,7 +104,7 @@ def test_repeated_values_are_unknown_not_guessed() -> None:
     assert result.reason is not None
 
 
-@settings(max_examples=300)
+@settings(max_examples=600)
 @given(small_histories())
 def test_agrees_with_every_interleaving(recorded: History) -> None:
     result = SequentialByValue().check(Recording(recorded), Budget())
@@ -122,7 +122,7 @@ def test_agrees_with_every_interleaving_at_length(recorded: History) -> None:
     assert SequentialByValue().check(Recording(recorded), Budget()).verdict is expected
 
 
-@settings(max_examples=150)
+@settings(max_examples=300)
 @given(small_histories())
 def test_saturation_refutes_only_what_is_refutable(recorded: History) -> None:
     try:

@@ -17,7 +17,7 @@ def weather(size: int, seed: int, steps: int = 4000, **options: Any) -> Storm:
     return storm
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(8))
 def test_safety_in_a_storm_and_liveness_after_it(seed: int) -> None:
     storm = weather(3 + seed % 3, seed)
     assert storm.history.highest_committed > 50
@@ -25,7 +25,7 @@ def test_safety_in_a_storm_and_liveness_after_it(seed: int) -> None:
     storm.calm_down()
 
 
-@pytest.mark.parametrize("seed", range(100, 104))
+@pytest.mark.parametrize("seed", range(100, 108))
 def test_safety_while_the_configuration_changes(seed: int) -> None:
     """Paper, section 6: no two majorities decide apart, whatever is lost of a change."""
     storm = weather(4 + seed % 3, seed, changes=True)

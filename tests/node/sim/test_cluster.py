@@ -1,7 +1,7 @@
 """Whole nodes under faults, one seed a run: Raft's five safety properties at every step (paper, figure 3), every
 client's answers against the committed log, a retried write's single effect, and liveness when the faults have stopped.
 
-Each finding's note says how to see it again. A dozen seeds by default; `-m slow` runs a thousand."""
+Each finding's note says how to see it again. Thirty seeds by default; `-m slow` runs a thousand."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from raftstorm.node_image.raft import Entry, HardState
 from raftstorm.node_image.storage import Storage
 from tests.node.sim.run import Summary, run
 
-DEFAULT_SEEDS = range(12)
-"""In which, together, enough happens: see below."""
+DEFAULT_SEEDS = range(30)
 once = cache(run)
 
 
@@ -33,7 +32,7 @@ def test_promises_hold_for_many_seeds(first: int) -> None:
         run(seed)
 
 
-CHANGES_SEEDS = range(7)
+CHANGES_SEEDS = range(15)
 
 
 @pytest.mark.parametrize("seed", CHANGES_SEEDS)
