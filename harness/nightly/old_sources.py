@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import io
 import subprocess
+import tarfile
 from pathlib import Path
 from typing import Final
-from zipfile import BadZipFile, ZipFile
 
 GIT_S: Final = 30.0
 
@@ -19,12 +19,14 @@ def old_sources(folder: Path, commit: str, into: Path) -> Path | None:
     folder = folder.resolve()
     try:
         top = Path(_git(folder, "rev-parse", "--show-toplevel").decode().strip())
-        packed = _git(top, "archive", "--format=zip", f"{commit}:{folder.relative_to(top).as_posix()}")
+        packed = _git(top, "archive", "--format=tar", f"{commit}:{folder.relative_to(top).as_posix()}")
         unpacked = into.with_suffix(".part")
-        with ZipFile(io.BytesIO(packed)) as archive:
+        with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+            # Debian 12's Python has no filters. The archive is git's own, of sources that are about to be run.
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(unpacked)
         unpacked.rename(into)
-    except (OSError, ValueError, BadZipFile, subprocess.SubprocessError):
+    except (OSError, ValueError, tarfile.TarError, subprocess.SubprocessError):
         return None
     return into
 

@@ -90,3 +90,11 @@ def test_sources_of_an_earlier_commit(node: Path, tmp_path: Path) -> None:
     assert (sources / "mine.py").read_text() == "first"
     assert old_sources(node, "0" * 40, tmp_path / "other") is None
     assert old_sources(tmp_path, first, tmp_path / "no repository") is None
+
+
+def test_earlier_sources_keep_their_links(node: Path, tmp_path: Path) -> None:
+    (node / "mine.py").write_text("first")
+    (node / "linked.py").symlink_to("mine.py")
+    sources = old_sources(node, commit(), tmp_path / "old")
+    assert sources is not None
+    assert (sources / "linked.py").read_text() == "first"
