@@ -18,16 +18,16 @@ if TYPE_CHECKING:
 
 
 def _points(kind: str) -> Iterable[EntryPoint]:
-    points: Iterable[EntryPoint] = _installed(tuple(sys.path)).select(group=f"raftstorm.{kind}s")
-    return points
+    return [point for point in _installed(tuple(sys.path)) if point.group == f"raftstorm.{kind}s"]
 
 
 @cache
-def _installed(path: tuple[str, ...]) -> Any:
-    """All entry points. Every package that is installed is looked at, which takes a while."""
+def _installed(path: tuple[str, ...]) -> list[EntryPoint]:
+    """The entry points of our groups. Every package that is installed is looked at, which takes a while."""
     from importlib.metadata import entry_points  # takes as long to import as everything else that a short check needs
 
-    return entry_points()
+    points = entry_points()
+    return [point for group in points.groups if group.startswith("raftstorm.") for point in points.select(group=group)]
 
 
 def names(kind: str) -> list[str]:

@@ -44,12 +44,14 @@ class History:
         """Log matching, first half: one index and term, one command."""
         for entry in entries:
             same = self.entries.setdefault((entry.term, entry.index), entry)
-            require(same == entry, f"log matching: {same} and {entry}")
+            if same != entry:
+                raise Violation(f"log matching: {same} and {entry}")
 
     def applied(self, entries: Iterable[Entry], term: int) -> None:
         for entry in entries:
             same, known_in = self.committed.setdefault(entry.index, (entry, term))
-            require(same == entry, f"state machine safety: {same} and {entry}")
+            if same != entry:
+                raise Violation(f"state machine safety: {same} and {entry}")
             self.committed[entry.index] = (entry, min(known_in, term))
             self.highest_committed = max(self.highest_committed, entry.index)
 
@@ -291,8 +293,8 @@ class Storm(Pump):
 
     def _logs_match(self) -> None:
         """Log matching, second half: where two logs have an entry of the same term, they are equal up to there."""
-        for one, other in combinations(self.nodes, 2):
-            ours, theirs = self._log(one), self._log(other)
+        logs = {name: self._log(name) for name in self.nodes}
+        for (one, ours), (other, theirs) in combinations(logs.items(), 2):
             shared = sorted(ours.keys() & theirs.keys())
             last = max((index for index in shared if ours[index] == theirs[index]), default=0)
             differ = [index for index in shared if index <= last and ours[index] != theirs[index]]
