@@ -69,20 +69,25 @@ class Database:
     def __init__(self, root: Path) -> None:
         self.folder = _place(root)
         self.path = self.folder / "runs.sqlite"
-        make_folder(self.folder)
-        with self._explained():
-            self._connection = sqlite3.connect(self.path, timeout=PATIENCE_S, isolation_level=None)
+        self._connection = self._connect()
 
     def close(self) -> None:
         self._connection.close()
 
     @contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
-        """Raises Damaged, and StoreError."""
+        """In one transaction, so that it is not found whole and then read half filled. Raises Damaged, StoreError."""
+        self._forget()
+        with self._explained(), self._connection:
+            self._connection.execute("BEGIN")
+            yield self._whole()
+
+    @contextmanager
+    def writing(self) -> Iterator[sqlite3.Connection]:
+        """Only `alone`. Raises Damaged, StoreError."""
+        self._forget()
         with self._explained():
-            if self._connection.execute("PRAGMA user_version").fetchone() != (FORMAT,):
-                raise Damaged
-            yield self._connection
+            yield self._whole()
 
     @contextmanager
     def alone(self) -> Iterator[None]:
@@ -94,27 +99,35 @@ class Database:
         except OSError as error:
             raise StoreError(f"The index {self.path} cannot be written: {error.strerror}.") from error
 
-    def is_sound(self) -> bool:
-        """All of it: somebody else may have mended what was damaged."""
-        try:
-            with self.reading() as connection:
-                connection.execute("INSERT INTO contradictions (contradictions) VALUES ('integrity-check')")
-                return bool(connection.execute("PRAGMA quick_check").fetchone() == ("ok",))
-        except Damaged:
-            return False
-
     @contextmanager
     def anew(self) -> Iterator[sqlite3.Connection]:
         """Empty, to be filled. Only `alone`. Until that is done, and if it never is, the file counts as damaged."""
-        self.path.with_name(f"{self.path.name}-journal").unlink(missing_ok=True)
-        os.truncate(self.path, 0)
-        yield from self._filled()
-
-    def _filled(self) -> Iterator[sqlite3.Connection]:
+        self._empty()
         with self._explained():
             self._connection.executescript(SCHEMA)
             yield self._connection
             self._connection.execute(f"PRAGMA user_version = {FORMAT}")
+
+    def _connect(self) -> sqlite3.Connection:
+        make_folder(self.folder)
+        with self._explained():
+            return sqlite3.connect(self.path, timeout=PATIENCE_S, isolation_level=None)
+
+    def _forget(self) -> None:
+        """A connection trusts the tables and pages that it has seen as long as the file's counters are the same, and
+        those start again when the file is emptied."""
+        self._connection.close()
+        self._connection = self._connect()
+
+    def _empty(self) -> None:
+        self._forget()
+        self.path.with_name(f"{self.path.name}-journal").unlink(missing_ok=True)
+        os.truncate(self.path, 0)
+
+    def _whole(self) -> sqlite3.Connection:
+        if self._connection.execute("PRAGMA user_version").fetchone() != (FORMAT,):
+            raise Damaged
+        return self._connection
 
     @contextmanager
     def _explained(self) -> Iterator[None]:
@@ -138,11 +151,12 @@ class Passing(Database):
     def alone(self) -> Iterator[None]:
         yield
 
-    @contextmanager
-    def anew(self) -> Iterator[sqlite3.Connection]:
+    def _forget(self) -> None:
+        """Nobody else changes it."""
+
+    def _empty(self) -> None:
         self._connection.close()
         self._connection = sqlite3.connect(self.path, isolation_level=None)
-        yield from self._filled()
 
 
 def _place(root: Path) -> Path:

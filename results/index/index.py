@@ -5,9 +5,10 @@ from __future__ import annotations
 import sqlite3
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Final, Self, TypeVar
 
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index.database import Damaged, Database, Passing
@@ -16,6 +17,11 @@ from raftstorm.results.index.query import Filters, Known, count_runs, find_choic
 from raftstorm.results.index.update import Progress, update
 
 ANSWER = TypeVar("ANSWER")
+REBUILDS: Final = 3
+
+
+def _quietly(done: int, of: int) -> None:
+    """Progress that nobody watches."""
 
 
 class Index:
@@ -35,14 +41,14 @@ class Index:
     def close(self) -> None:
         self._database.close()
 
-    def update(self, progress: Progress = lambda done, of: None) -> None:
+    def update(self, progress: Progress = _quietly) -> None:
         """Reads the runs that are new or have changed, and forgets those that are gone."""
         with self._database.alone():
             try:
-                with self._database.reading() as connection:
+                with self._database.writing() as connection:
                     update(connection, self._root, progress)
             except Damaged:
-                self._make_anew(progress)
+                self._ask_a_new_one(lambda connection: None, progress)
 
     def runs(self, filters: Filters | None = None, *, newest: int | None = None, skip: int = 0) -> list[Entry]:
         """Those that fit, as of the last update, oldest first. `newest`: at most so many, without the `skip` newest."""
@@ -60,21 +66,18 @@ class Index:
         """Those of the runs that fit, the most recently seen first."""
         return self._ask(lambda connection: find_failures(connection, filters or Filters()))
 
-    def _make_anew(self, progress: Progress = lambda done, of: None) -> None:
-        with self._database.anew() as connection:
-            update(connection, self._root, progress)
-
     def _ask(self, question: Callable[[sqlite3.Connection], ANSWER]) -> ANSWER:
-        """Of an index that is made anew first, if it is damaged."""
-        try:
-            with self._database.reading() as connection:
+        with suppress(Damaged), self._database.reading() as connection:
+            return question(connection)
+        with self._database.alone():  # another process may have been making it anew
+            with suppress(Damaged), self._database.reading() as connection:
                 return question(connection)
-        except Damaged:
-            with self._database.alone():
-                if not self._database.is_sound():
-                    self._make_anew()
-        try:
-            with self._database.reading() as connection:
+            return self._ask_a_new_one(question, _quietly)
+
+    def _ask_a_new_one(self, question: Callable[[sqlite3.Connection], ANSWER], progress: Progress) -> ANSWER:
+        """Makes the index anew, more than once if need be: whatever harms the file does not wait for the lock."""
+        for _ in range(REBUILDS):
+            with suppress(Damaged), self._database.anew() as connection:
+                update(connection, self._root, progress)
                 return question(connection)
-        except Damaged as error:
-            raise StoreError(f"The index {self._database.path} is damaged again: is the disk sound?") from error
+        raise StoreError(f"The index {self._database.path} is damaged again: is the disk sound?")

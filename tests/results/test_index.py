@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import Failure
 from raftstorm.results.index import Filters, Index
 from raftstorm.results.index.database import FORMAT
@@ -181,6 +182,38 @@ def test_it_is_made_anew_from_the_folders_with_the_same_content(root: Path, harm
     with Index(root) as index:
         assert (index.runs(), index.failures()) == before
     assert content(root) == before
+
+
+@pytest.mark.parametrize("left", [b"", b"no database" * 1000], ids=["emptied", "overwritten"])
+def test_damage_while_it_is_made_anew(root: Path, left: bytes) -> None:
+    harms = [left]
+
+    def harm_once(done: int, of: int) -> None:
+        if harms:
+            (root / ".index" / "runs.sqlite").write_bytes(harms.pop())
+
+    with Index(root) as index:
+        index.update(harm_once)
+        assert not harms
+        assert len(index.runs()) == 5
+
+
+def test_damage_that_keeps_coming_is_reported_in_a_sentence(root: Path) -> None:
+    def harm(done: int, of: int) -> None:
+        (root / ".index" / "runs.sqlite").write_bytes(b"no database" * 1000)
+
+    with Index(root) as index, pytest.raises(StoreError, match="is damaged again"):
+        index.update(harm)
+
+
+def test_an_open_index_sees_one_that_another_has_made_anew(root: Path) -> None:
+    with Index(root) as index:
+        index.update()
+        assert [run.name for run in index.runs()] == [*"abcde"]
+        (root / ".index" / "runs.sqlite").write_bytes(b"")
+        (root / "e").rename(root / "f")
+        assert names(root) == "abcdf"
+        assert [run.name for run in index.runs()] == [*"abcdf"]
 
 
 def test_an_index_of_another_version_is_made_anew(root: Path) -> None:
