@@ -17,6 +17,7 @@ from xdist.scheduler import Scheduling
 
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.run.tuning import tune_process
 from tests.order import FromBothEnds, arrange, give_way, workers
 
 pytest_plugins = ["tests.browser"]  # its fixtures
@@ -37,6 +38,7 @@ def pytest_xdist_auto_num_workers() -> int:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    tune_process()
     if (worker := getattr(config, "workerinput", None)) is not None:
         give_way(worker["workerid"])
 

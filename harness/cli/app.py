@@ -7,7 +7,6 @@ has one clear sentence on stderr; a traceback is shown only with --debug.
 from __future__ import annotations
 
 import errno
-import gc
 import io
 import os
 import sys
@@ -19,6 +18,7 @@ import click
 
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.run.tuning import tune_process
 from raftstorm.results.errors import StoreError
 
 EXIT_CANNOT_RUN = 3
@@ -122,10 +122,7 @@ def main(arguments: list[str] | None = None) -> None:
     """Runs one command and exits with its code."""
     arguments = (sys.argv[1:] if arguments is None else arguments) or ["--help"]
     debug = "--debug" in arguments
-    gc.set_threshold(50_000, 20, 100)  # what is imported stays, and to look for garbage in it takes a tenth of the time
-    # numpy's threads are for matrices, of which we have none. Wherever it is imported they spin for a tenth of a second
-    # on cores that nodes need. The processes that judge beside a run inherit this.
-    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    tune_process()
     _hold_every_character()
     try:
         code = cli.main(arguments, prog_name="raftstorm", standalone_mode=False)

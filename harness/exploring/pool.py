@@ -18,6 +18,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.trial import Outcome, Trial, run_trial
 from raftstorm.harness.run import changed_node
 from raftstorm.harness.run.interrupts import interruptible
+from raftstorm.harness.run.tuning import tune_process
 
 __all__ = ["Pool", "Work", "interruptible"]
 
@@ -102,13 +103,16 @@ class Pool(Processes[Trial, Outcome]):
 def server_of_workers() -> ForkServerContext:
     """It loads once what every worker needs."""
     context = get_context("forkserver")
-    context.set_forkserver_preload([run_trial.__module__, "raftstorm.harness.simulation.simulate"])
+    context.set_forkserver_preload(
+        [run_trial.__module__, "raftstorm.harness.simulation.record", "raftstorm.workloads.client"]
+    )
     return context
 
 
 def begin_worker(node_source: str | None = None) -> None:
     """Simulates the same node as the parent process, which also decides when this one ends: Ctrl-C goes to every
     process of the terminal."""
+    tune_process()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     threading.Thread(target=_end_with_parent, daemon=True).start()
     if node_source is not None:

@@ -29,6 +29,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.run.budgets import budgets
 from raftstorm.harness.run.experiment import Experiment
 from raftstorm.harness.run.judge import stored_experiment, workload_results
+from raftstorm.harness.run.tuning import tune_process
 from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder
 
@@ -129,6 +130,7 @@ def _end_with_the_run() -> None:
 
 
 if __name__ == "__main__":
+    tune_process()
     os.nice(19)
     threading.Thread(target=_end_with_the_run, daemon=True).start()
     print(msgspec.json.encode(_judge(RunFolder(Path(sys.argv[1])))).decode(), flush=True)

@@ -17,11 +17,13 @@ from raftstorm.harness.live.virtual.past import Moment
 from raftstorm.harness.run import changed_node
 from raftstorm.harness.run.plan import plan_of
 from raftstorm.harness.run.reading import read_schedule
+from raftstorm.harness.run.tuning import tune_process
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder
 
 
 def main() -> None:
+    tune_process()
     line = Line(socket.socket(fileno=sys.stdin.fileno()))
     wanted = msgspec.json.decode(line.receive(), type=Wanted)
     try:
