@@ -140,14 +140,15 @@ def test_an_interrupted_simulation_says_how_far_it_came(
     class Interrupting(usual):  # type: ignore[misc, valid-type]
         """Somebody interrupts it in the fifth second."""
 
-        def view(self) -> Any:
+        async def _poll(self, node: Any) -> None:
             if self._world.now() > 5_000_000_000 and not said:
                 said.append(os.kill(os.getpid(), number))
-            return super().view()
+            await super()._poll(node)
 
     said: list[None] = []
     monkeypatch.setattr(simulate, "Monitor", Interrupting)
-    assert command("run", "--cluster", "sim", "--time-limit", "20", "--rate", "50", "--name", "cut", "--json") == 2
+    options = ("--cluster", "sim", "--seed", "1", "--time-limit", "20", "--rate", "50")
+    assert command("run", *options, "--name", "cut", "--json") == 2
     told = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert 3 < told["interrupted"]["seconds"] < 6  # which begin when somebody leads
     assert told["interrupted"]["of"] == 20
