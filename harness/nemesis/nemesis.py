@@ -122,9 +122,10 @@ class Nemesis:
             raise BadInput(f"There is no fault {fault!r} to end.")
         return self._lifecycles[fault]
 
-    async def heal_all(self, *, deadline_s: float = HEAL_DEADLINE_S) -> None:
+    async def heal_all(self, *, deadline_s: float | None = None) -> None:
         """Ends every fault, and proves that nothing is left of any. Raises HealFailed if that does not succeed before
         the deadline."""
+        deadline_s = HEAL_DEADLINE_S if deadline_s is None else deadline_s
         entry = Entry(self._sink, "heal", {"action": "heal"})
         last_ns = self._world.now() + int(deadline_s * 1e9)
         troubles = await self._heal()

@@ -21,7 +21,7 @@ import pytest
 from raftstorm.checkers.history import decode
 from tests.cluster.daemon import Daemon, storage_driver, why_not
 from tests.command import command
-from tests.harness.whole_runs import finish, left, lines, start, wait
+from tests.harness.whole_runs import IMPATIENT, finish, left, lines, start, wait
 
 pytestmark = pytest.mark.docker
 
@@ -141,7 +141,9 @@ def test_a_daemon_that_is_restarted(
     daemon, history = elsewhere.daemon, tmp_path / "results" / "runs" / name / "history.jsonl"
     environment = {"DOCKER_HOST": daemon.url}
     arguments = ["run", "--cluster", "docker", "--nodes", "1", "--time-limit", "6", "--nemesis", "none", "--rate", "60"]
-    process = start(tmp_path, *arguments, "--name", name, through=daemon.inside, environment=environment)
+    process = start(
+        tmp_path, *arguments, "--name", name, through=daemon.inside, environment=environment, program=IMPATIENT
+    )
     wait(lambda: lines(history) > 300, "300 events", process)
     daemon.stop()
     daemon.start()

@@ -17,7 +17,7 @@ from raftstorm.harness.cluster.layout import CLIENT_PORT, PEER_PORT
 from tests.command import command
 from tests.harness.flows import End, Flow, flows_in
 from tests.harness.own_server import check
-from tests.harness.whole_runs import finish, lines, start, wait
+from tests.harness.whole_runs import IMPATIENT, finish, lines, start, wait
 from tests.hosts import SUDOER, Hosts, hosts
 
 pytestmark = pytest.mark.docker
@@ -122,7 +122,7 @@ def test_a_line_that_is_cut_is_trouble_and_no_finding(
     """The host's SSH daemon ends in the middle, and comes back only when the run is over."""
     before, path, machine = machines.states(), machines.inventory(), machines.machines[1]
     folder = tmp_path / "results" / "runs" / name
-    process = start(tmp_path, *on(path, name, "--time-limit", "6", "--nemesis", "kill", "--json"))
+    process = start(tmp_path, *on(path, name, "--time-limit", "6", "--nemesis", "kill", "--json"), program=IMPATIENT)
     try:
         wait(lambda: lines(folder / "history.jsonl") > 200, "200 events", process)
         machine.run("pkill -x sshd")

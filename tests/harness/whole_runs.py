@@ -18,14 +18,21 @@ ROOT: Final = Path(__file__).parents[2]
 DEADLINE_S: Final = 300.0
 """Only a run that hangs takes so long, however busy the machine is."""
 QUICK: Final = ["--nodes", "3", "--time-limit", "5", "--rate", "100"]
+MAIN: Final = "from raftstorm.harness.cli import main; main()"
+IMPATIENT: Final = f"from raftstorm.harness.nemesis import nemesis; nemesis.HEAL_DEADLINE_S = 3; {MAIN}"
+"""For runs in which the test breaks something for good: trying to heal it for half a minute shows nothing more."""
 
 
 def start(
-    folder: Path, *arguments: str, environment: Mapping[str, str] | None = None, through: Sequence[str] = ()
+    folder: Path,
+    *arguments: str,
+    environment: Mapping[str, str] | None = None,
+    through: Sequence[str] = (),
+    program: str = MAIN,
 ) -> subprocess.Popen[str]:
     """In that folder; `environment`: beside this process's own; `through`: a command that starts it."""
     return subprocess.Popen(
-        [*through, sys.executable, "-c", "from raftstorm.harness.cli import main; main()", *arguments],
+        [*through, sys.executable, "-c", program, *arguments],
         cwd=folder,
         env={**os.environ, "PYTHONPATH": str(ROOT), **(environment or {})},
         stdout=subprocess.PIPE,

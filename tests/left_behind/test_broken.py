@@ -14,7 +14,7 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.harness.cluster.local import folders
 from tests.command import command
-from tests.harness.whole_runs import finish, left, lines, run, start, wait
+from tests.harness.whole_runs import IMPATIENT, finish, left, lines, run, start, wait
 from tests.left_behind.machine import processes_of
 
 FEW_BYTES = 300_000
@@ -25,7 +25,7 @@ FEW_BYTES = 300_000
 def test_a_container_that_is_removed_by_hand(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
     history = tmp_path / "results" / "runs" / name / "history.jsonl"
     arguments = ["--cluster", "docker", "--nodes", "3", "--time-limit", "6", "--rate", "60", "--name", name]
-    process = start(tmp_path, "run", *arguments)
+    process = start(tmp_path, "run", *arguments, program=IMPATIENT)
     wait(lambda: lines(history) > 300, "300 events", process)
     engine.containers.get(f"raftstorm-{name}-n2").remove(force=True)
     code, out, err = finish(process)

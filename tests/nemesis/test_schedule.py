@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
 from itertools import pairwise
 from random import Random
@@ -251,7 +252,8 @@ def test_however_many_kinds_there_are_no_more_faults_are_in_force_at_a_time(shap
 def in_force(schedule: list[Timed]) -> list[int]:
     """How many faults are, at every half second."""
     begun, ended = begins(schedule), ends(schedule)
-    return [sum(begun[fault][0] <= half / 2 < ended[fault] for fault in begun) for half in range(10, 590)]
+    starts, stops = sorted(at_s for at_s, _ in begun.values()), sorted(ended[fault] for fault in begun)
+    return [bisect_right(starts, half / 2) - bisect_right(stops, half / 2) for half in range(10, 590)]
 
 
 def test_long_variants_are_never_short() -> None:

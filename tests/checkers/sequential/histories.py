@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from random import Random
 from typing import Any
 
 import msgspec
-from hypothesis import strategies as st
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
+from tests.dice import randoms
 
 Row = tuple[int, str, str, Any, str, int | None]
 """process, f, key, value, outcome (ok, info), log index. Each row completes before the next is invoked. f is r, w, c
@@ -68,13 +69,12 @@ def _after(op: Operation, before: Any) -> list[Any]:
     return [new] if before == expected else []
 
 
-@st.composite
-def small_histories(draw: st.DrawFn) -> History:
+def _small_history(rng: Random) -> History:
     """Up to nine operations of three processes on two keys; written values never repeat, but for compare-and-sets from
     a value to itself. Unknown writes end their process."""
     rows: list[Row] = []
     written: dict[str, list[Any]] = {"x": [None], "y": [None]}
-    plan = draw(st.lists(st.tuples(st.integers(0, 2), st.sampled_from("rrwcm"), st.sampled_from("xy")), max_size=9))
+    plan = [(rng.randint(0, 2), rng.choice("rrwcm"), rng.choice("xy")) for _ in range(rng.randint(0, 9))]
     ended: set[int] = set()
     for number, (_, f, key) in enumerate(plan):
         if f in "wc":
@@ -82,13 +82,16 @@ def small_histories(draw: st.DrawFn) -> History:
     for number, (process, f, key) in enumerate(plan):
         if process in ended:
             continue
-        seen, other = draw(st.sampled_from(written[key])), draw(st.sampled_from(written[key]))
-        unknown = f in "wc" and draw(st.integers(0, 7)) == 0
+        seen, other = rng.choice(written[key]), rng.choice(written[key])
+        unknown = f in "wc" and rng.randint(0, 7) == 0
         ended |= {process} if unknown else set()
-        new = seen if f == "c" and draw(st.integers(0, 7)) == 0 else number + 1
+        new = seen if f == "c" and rng.randint(0, 7) == 0 else number + 1
         value = {"r": seen, "w": number + 1, "c": [seen, new], "m": [other, 99, seen]}[f]
         rows.append((process, f, key, value, "info" if unknown else "ok", None))
     return history(rows)
+
+
+small_histories = randoms.map(_small_history)
 
 
 def with_indexes(recorded: History, indexes: dict[int, int]) -> History:

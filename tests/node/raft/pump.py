@@ -13,6 +13,7 @@ state machine is the list of commands applied. Nothing happens by itself: time p
 from __future__ import annotations
 
 import random
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -60,8 +61,8 @@ class Disk:
         if ready.snapshot is not None:
             self.snapshot, self.entries = ready.snapshot, []
         if ready.entries:
-            first = ready.entries[0].index
-            self.entries = [entry for entry in self.entries if entry.index < first] + list(ready.entries)
+            kept = bisect_left(self.entries, ready.entries[0].index, key=lambda entry: entry.index)
+            self.entries = [*self.entries[:kept], *ready.entries]
 
     def compact(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
