@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Sequence
 from typing import Final
 
 import pytest
@@ -81,17 +80,14 @@ def file_of(nodeid: str) -> str:
 
 class FromBothEnds(LoadFileScheduling):
     def _assign_work_unit(self, node: WorkerController) -> None:
-        if computes(node, self.nodes):
+        if computes(node.gateway.id):
             self.workqueue.move_to_end(next(reversed(self.workqueue)), last=False)
         super()._assign_work_unit(node)
 
 
-def computes(node: object, nodes: Sequence[object]) -> bool:
-    return is_patient(nodes.index(node))
-
-
-def is_patient(worker: int) -> bool:
-    return worker % 2 == 1
+def computes(worker: str) -> bool:
+    """By its name, gw0 or the like, which it knows too: workers report to the scheduler in any order."""
+    return int(worker.removeprefix("gw")) % 2 == 1
 
 
 def workers() -> int:
@@ -100,6 +96,6 @@ def workers() -> int:
 
 
 def give_way(worker: str) -> None:
-    """Called in a worker, whose name is gw0 or the like."""
-    if is_patient(int(worker.removeprefix("gw"))):
+    """Called in that worker."""
+    if computes(worker):
         os.nice(PATIENCE)
