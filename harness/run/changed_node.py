@@ -8,14 +8,15 @@ it may import itself: on nodes it has no other name.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import lru_cache
 from importlib import import_module
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
 from pathlib import Path
-from types import ModuleType
-from typing import Any, Final, NoReturn
+from types import CodeType, ModuleType
+from typing import Final, NoReturn
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.experiment import Experiment
@@ -118,8 +119,14 @@ class _Uncompiled(SourceFileLoader):
     """Neither reads nor leaves compiled files: they tell two versions apart by the second, and the folder is not
     ours."""
 
-    def path_stats(self, path: Any) -> Mapping[str, Any]:
-        raise OSError
+    def get_code(self, fullname: str) -> CodeType:
+        return _compiled(self.get_data(self.path), self.path)
+
+
+@lru_cache(maxsize=500)
+def _compiled(source: bytes, path: str) -> CodeType:
+    """A node is brought in several times: to be checked, to run, and in turn with another version."""
+    return compile(source, path, "exec", dont_inherit=True)
 
 
 def _within(name: str, root: str) -> bool:
