@@ -96,10 +96,19 @@ def test_what_is_chance_at_every_moment_has_no_step(tmp_path: Path, capsys: pyte
     assert all(0.2 < point.share < 1 for point in curve.points)
 
 
+TALKATIVE = """
+from functools import partial
+from raftstorm.harness.cli import main, pinpoint
+pinpoint.Progress = partial(pinpoint.Progress, line_every_s=0.2)
+main()
+"""
+"""The command, with its progress shown at once: it would compute for five seconds before the first line."""
+
+
 def test_ctrl_c_leaves_what_is_known(restarted: Path, tmp_path: Path) -> None:
     run = tmp_path / "it"
     shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
-    asked = [sys.executable, "-m", "raftstorm", "pinpoint", str(run), "--tries", "1000", "--jobs", "1"]
+    asked = [sys.executable, "-c", TALKATIVE, "pinpoint", str(run), "--tries", "1000", "--jobs", "1"]
     with subprocess.Popen(asked, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         for line in process.stderr:
