@@ -9,19 +9,19 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 import pytest
 
 if TYPE_CHECKING:
-    from playwright.sync_api import Browser, ConsoleMessage, Page, Route
+    from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, Route
 
 PATIENCE_MS: Final = 120_000
 """Other tests may have the machine to themselves for a while."""
 _INTERRUPTED: Final = "net::ERR_NETWORK_CHANGED"
-"""Whenever an interface comes or goes, Chromium drops requests: other tests start containers. Our pages ask again."""
+"""Whenever an interface comes or goes, Chromium drops requests: other tests start containers. Scripts ask again."""
 _OWN_HOSTS: Final = ("127.0.0.1", "localhost", "::1")
 _OPTIONS: Final = (
     "--disable-gpu",  # there is none: to compute what it would draw takes longer than to draw
@@ -66,6 +66,7 @@ def opened(browser: Browser, **options: Any) -> Iterator[Page]:
             troubles.append(f"console: {said.text}")
 
     with browser.new_context(service_workers="block", **options) as context:
+        steady(context)
         context.route(_leaves, refuse)
         context.set_default_timeout(PATIENCE_MS)
         empty = context.new_page()
@@ -74,6 +75,21 @@ def opened(browser: Browser, **options: Any) -> Iterator[Page]:
         empty.on("websocket", lambda opened: troubles.append(opened.url) if _leaves(opened.url) else None)
         yield empty
     assert troubles == []
+
+
+def steady(context: BrowserContext) -> None:
+    """Has Playwright fetch pages, scripts and styles, which nobody asks for again if Chromium drops them. What scripts
+    ask for is left to the browser and its rules."""
+    from playwright.sync_api import Error
+
+    def fetch(route: Route) -> None:
+        with suppress(Error):  # the page may be closed meanwhile
+            if route.request.resource_type in ("document", "script", "stylesheet"):
+                route.fulfill(response=route.fetch(max_redirects=0))
+            else:
+                route.fallback()
+
+    context.route(lambda url: urlsplit(url).hostname in _OWN_HOSTS, fetch)
 
 
 def _leaves(url: str) -> bool:

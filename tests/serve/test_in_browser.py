@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, Page, Route, expect
 
 from raftstorm.harness.live.door import Door
 from raftstorm.results.comments import read_comments
-from tests.browser import opened
+from tests.browser import opened, steady
 from tests.results.folders import make
 from tests.results.test_index import STALE, write
 from tests.serve.serving import Served, served
@@ -156,6 +156,7 @@ def test_a_report_reaches_nothing_but_itself(browser: Browser, server: Served, r
     """It may come from any machine. The browser complains in the console, so this page is none that tests listen to."""
     (runs / "quiet" / "report.html").write_text(PRYING)
     page = browser.new_page()
+    steady(page.context)
     page.goto(f"{server.url}runs/quiet/")
     refused = [f"{what}: refused" for what in ("page", "cookie", "storage", "request")]
     expect(page.frame_locator("#report").locator("p")).to_have_text(refused)
