@@ -52,7 +52,7 @@ def test_a_run_ends_judged_with_everything_in_its_folder(
 def test_clean_spares_a_run_that_goes_on_and_one_signal_ends_it_in_order(
     tmp_path: Path, name: str, engine: docker.DockerClient
 ) -> None:
-    """SIGINT here; tests/conformance/test_runs_on_local.py sends SIGTERM."""
+    """SIGINT here; tests/end_to_end/conformance/test_runs_on_local.py sends SIGTERM."""
     history = tmp_path / "results" / "runs" / name / "history.jsonl"
     process = start(tmp_path, "run", "--nodes", "3", "--time-limit", "300", "--nemesis", "kill", "--name", name)
     wait(lambda: left(engine, name) != [], "something to clean away", process)

@@ -32,7 +32,7 @@ from raftstorm.workloads.set import WORKLOAD as SET
 from raftstorm.workloads.stream import WORKLOAD as STREAM
 from raftstorm.workloads.unique_ids import WORKLOAD as UNIQUE_IDS
 from raftstorm.workloads.watch import WORKLOAD as WATCH
-from tests.generator.simulation import simulate
+from tests.harness.generator.simulation import simulate
 from tests.workloads.runs import NODES, OPTIONS, Run
 
 MUTEX = replace(A_LONG_MUTEX, operations=lambda *_: Turns(after_unknown=None, busy_s=0.2, mortal=True))

@@ -1,0 +1,67 @@
+"""What breaks under a run from outside: it ends in a sentence, unknown at best, and what was recorded is kept."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import docker
+import pytest
+
+from raftstorm.checkers.history import decode
+from raftstorm.harness.cluster.local import folders
+from tests.command import command
+from tests.end_to_end.cleanup.machine import processes_of
+from tests.harness.whole_runs import IMPATIENT, finish, left, lines, run, start, wait
+
+FEW_BYTES = 300_000
+
+
+@pytest.mark.docker
+@pytest.mark.usefixtures("node_image")
+def test_a_container_that_is_removed_by_hand(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
+    history = tmp_path / "results" / "runs" / name / "history.jsonl"
+    arguments = ["--cluster", "docker", "--nodes", "3", "--time-limit", "6", "--rate", "60", "--name", name]
+    process = start(tmp_path, "run", *arguments, program=IMPATIENT)
+    wait(lambda: lines(history) > 300, "300 events", process)
+    engine.containers.get(f"raftstorm-{name}-n2").remove(force=True)
+    code, out, err = finish(process)
+    assert code == 2, err
+    assert "Traceback" not in err
+    assert "n2" in out + err
+    trouble = json.loads((history.parent / "run.json").read_text())["trouble"]
+    assert "n2" in trouble
+    assert len(decode(history.read_bytes()).events) > 300
+    assert left(engine, name) == []
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    if os.geteuid() != 0:
+        pytest.skip("mounting a small disk takes root")
+    folder = tmp_path / "small"
+    folder.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", f"size={FEW_BYTES}", "raftstorm-test", str(folder)]
+    if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
+        pytest.skip("a small disk cannot be mounted here")
+    yield folder
+    subprocess.run(["umount", str(folder)], check=True)
+
+
+def test_results_on_a_disk_that_is_full(
+    tmp_path: Path, name: str, small_disk: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    arguments = ["--cluster", "local", "--nodes", "3", "--time-limit", "30", "--rate", "1000", "--name", name]
+    code, out, err = run(tmp_path, "run", *arguments, "--results", str(small_disk))
+    assert code in (2, 3), err
+    assert "Traceback" not in err
+    assert "No space left on device" in out + err
+    kept = decode((small_disk / name / "history.jsonl").read_bytes())
+    assert len(kept.events) > 300
+    assert processes_of(name) == {}
+    assert not (folders.base() / name).exists()
+    assert command("check", str(small_disk / name)) in (2, 3)
+    assert "Traceback" not in capsys.readouterr().err

@@ -1,0 +1,288 @@
+"""What power and disk faults believe, on machines whose disks do as the test says."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import msgspec
+import pytest
+
+from raftstorm.harness.cluster import Capabilities, DiskFailure, Disks, Evidence, Finished, Harm, Node, Power, Stored
+from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.shell import capabilities
+from raftstorm.harness.shell.disks import wait_for_disk
+from tests.harness.cluster.machines import Machine, Site
+
+T = TypeVar("T")
+FAILS = {"write_fails": ("write", "EIO"), "sync_fails": ("sync", "EIO"), "read_fails": ("read", "EIO")}
+
+
+@dataclass
+class FrailMachine(Machine):
+    """A machine whose disk understands `node-disk`. Faults of the disk's own are switched on by the test."""
+
+    settings: dict[str, Any] = field(default_factory=dict)
+    off: bool = False
+    damaged: list[str] = field(default_factory=list)
+    lost_bytes: int = 30
+    in_time: bool = True
+    deaf_disk: bool = False
+    """What is to be in force is taken, and is not."""
+    no_files: bool = False
+    refuses_late: bool = False
+    """The server ends when nobody waits for it any more."""
+    no_disk: bool = False
+    believes_anything: bool = False
+    """The server starts from damaged files."""
+
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+        program, *words = shlex.split(command)
+        if program == "tail":
+            return Finished(0, "10:00 INFO starting\n10:11 CRITICAL cannot start\n", "")
+        if program != "node-disk":
+            return await super().run(command, input=input, timeout_s=timeout_s)
+        if self.no_disk:
+            return Finished(2, "", "the disk does not answer (gone); it has said nothing")
+        try:
+            answers = [self.probed() if word == "probe" else self.told(msgspec.json.decode(word)) for word in words]
+        except ValueError as error:
+            return Finished(1, "", str(error))
+        return Finished(0, "".join(f"{msgspec.json.encode(answer).decode()}\n" for answer in answers), "")
+
+    def told(self, command: dict[str, Any]) -> dict[str, Any]:
+        match command.pop("do"):
+            case "set":
+                before, self.settings = self.status(), {} if self.deaf_disk else command
+                return before
+            case "cut":
+                self.pid, self.off = None, True
+                return {"lost_bytes": self.lost_bytes, "kept_bytes": 4, "at_work": self.in_time}
+            case "power":
+                self.off = False
+            case "files":
+                return {"files": [] if self.no_files else [["snapshot", 90, 0], ["wal-1", 50, 0], ["wal-2", 70, 0]]}
+            case "damage":
+                self.damaged.append(command["path"])
+                return {"file": command["path"], "byte": command["byte"]}
+            case "repair":
+                repaired, self.damaged = self.damaged, []
+                return {"repaired": repaired}
+        return self.status()
+
+    def status(self) -> dict[str, Any]:
+        sound = {"sync_s": 0.0, "no_space": False, **dict.fromkeys(FAILS, False)}
+        syncs = {"syncs": 9, "syncs_failed": 1, "slowest_sync_s": 0.4}
+        return {**sound, **self.settings, "off": self.off, "damaged": list(self.damaged), **syncs}
+
+    def probed(self) -> dict[str, Any]:
+        found: dict[str, Any] = {"write": "ok", "sync": "ok", "read": "ok"}
+        found |= dict(met for name, met in FAILS.items() if self.settings.get(name))
+        if self.settings.get("no_space"):
+            found["write"] = "ENOSPC"
+        return {**found, "sync_s": self.settings.get("sync_s", 0.0)}
+
+
+class FrailSite(Site):
+    files = {Stored.LOG: "wal-*", Stored.SNAPSHOT: "snapshot"}  # noqa: RUF012
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.machines: dict[str, Machine] = {
+            name: FrailMachine(name, machine.address, self) for name, machine in self.machines.items()
+        }
+        self.nodes = [
+            Node(name, "127.0.0.1", 8000, f"{machine.address}:7000", machine) for name, machine in self.machines.items()
+        ]
+
+    def __getitem__(self, name: str) -> FrailMachine:
+        machine = self.machines[name]
+        assert isinstance(machine, FrailMachine)
+        return machine
+
+    async def start(self, node: Node) -> int:
+        machine = self[node.name]
+        assert not machine.off, "started without power"
+        if machine.refuses_late:
+            return 200
+        refuses = machine.settings.get("read_fails") or machine.damaged
+        if refuses and not machine.believes_anything:
+            raise ServerEnded(node.name, "10:00 INFO starting\n10:01 CRITICAL cannot start\n")
+        return await super().start(node)
+
+
+def do(site: Site, work: Callable[[Capabilities], Coroutine[Any, Any, T]]) -> T:
+    return site.world.run(work(capabilities(site.world, site.nodes, site, frail_disks=True)))
+
+
+def power(offered: Capabilities) -> Power:
+    assert offered.power is not None
+    return offered.power
+
+
+def disks(offered: Capabilities) -> Disks:
+    assert offered.disks is not None
+    return offered.disks
+
+
+def worked(evidence: Evidence) -> dict[str, Any]:
+    assert evidence.effective, evidence.trouble
+    return evidence.details
+
+
+def test_nodes_with_plain_disks_offer_neither() -> None:
+    site = FrailSite()
+    offered = capabilities(site.world, site.nodes, site)
+    assert (offered.power, offered.disks) == (None, None)
+
+
+def test_power_is_cut_and_comes_back() -> None:
+    site = FrailSite()
+
+    async def work(offered: Capabilities) -> None:
+        cut = worked(await power(offered).cut(["n2", "n3"], after_effects=4))
+        assert cut["n2"] == {"pid": 100, "state": "gone", "lost_bytes": 30, "kept_bytes": 4, "at_work": True}
+        assert (await power(offered).verify_healed()).trouble == "n2 has no power; n3 has no power"
+        assert worked(await power(offered).restore(["n2", "n3"]))["n3"]["pid"] == 200
+        worked(await power(offered).verify_healed())
+
+    do(site, work)
+    assert not site["n2"].off
+
+
+def test_power_of_a_server_that_does_not_run() -> None:
+    site = FrailSite()
+    site["n2"].pid = None
+    assert do(site, lambda offered: power(offered).cut(["n2"])).trouble == "n2: no server process is running"
+
+
+def test_a_sync_that_was_to_be_torn_and_did_not_come() -> None:
+    site = FrailSite()
+    site["n2"].in_time = False
+    cut = do(site, lambda offered: power(offered).cut(["n2"], torn=True))
+    assert cut.trouble == "n2: the server has synced nothing that could be torn for 3 s"
+    worked(do(site, lambda offered: power(offered).restore(["n2"])))
+
+
+@pytest.mark.parametrize(
+    ("failure", "met"),
+    [
+        (DiskFailure.FULL, {"write": "ENOSPC"}),
+        (DiskFailure.WRITES, {"write": "EIO"}),
+        (DiskFailure.SYNCS, {"sync": "EIO"}),
+        (DiskFailure.READS, {"read": "EIO"}),
+    ],
+)
+def test_a_failing_disk_is_shown_by_a_probe_and_mended(failure: DiskFailure, met: dict[str, str]) -> None:
+    site = FrailSite()
+
+    async def work(offered: Capabilities) -> None:
+        details = worked(await disks(offered).fail(["n2"], failure))["n2"]
+        assert details["probe"].items() >= met.items()
+        if failure is DiskFailure.READS:
+            assert details["killed"] == 100
+            assert (details["starts"], details["refuses"]) == (False, "10:01 CRITICAL cannot start")
+        assert "n2: the disk is not repaired: " in str((await disks(offered).verify_healed()).trouble)
+        mended = worked(await disks(offered).mend(["n2"]))["n2"]
+        assert (mended["syncs"], mended["syncs_failed"], mended["slowest_sync_s"]) == (9, 1, 0.4)
+        worked(await disks(offered).verify_healed())
+
+    do(site, work)
+    assert site["n2"].pid is not None
+
+
+@pytest.mark.parametrize("failure", DiskFailure)
+def test_a_disk_that_goes_on_is_told(failure: DiskFailure) -> None:
+    site = FrailSite()
+    site["n2"].deaf_disk = True
+    told = do(site, lambda offered: disks(offered).fail(["n2"], failure))
+    assert not told.effective
+    assert "n2: a process met ok at a" in str(told.trouble)
+
+
+def test_a_slow_disk() -> None:
+    site = FrailSite()
+    assert worked(do(site, lambda offered: disks(offered).slow(["n1", "n4"], 0.3)))["n4"]["probe"]["sync_s"] == 0.3
+    left = do(site, lambda offered: disks(offered).verify_healed())
+    assert left.trouble == "n1: the disk is not repaired: sync_s; n4: the disk is not repaired: sync_s"
+    site["n1"].deaf_disk = True
+    assert do(site, lambda offered: disks(offered).slow(["n1"], 0.3)).trouble == "n1: a sync took 0 s, not 0.3 s"
+
+
+@pytest.mark.parametrize("harm", Harm)
+@pytest.mark.parametrize(("stored", "file"), [(Stored.LOG, "wal-1"), (Stored.SNAPSHOT, "snapshot")])
+def test_harm_and_its_repair(harm: Harm, stored: Stored, file: str) -> None:
+    site = FrailSite()
+
+    async def work(offered: Capabilities) -> None:
+        details = worked(await disks(offered).harm(["n4", "n5"], harm, stored))["n5"]
+        assert (details["file"], details["killed"]) == (file, 100)
+        assert (details["starts"], details["refuses"]) == (False, "10:01 CRITICAL cannot start")
+        assert (await disks(offered).verify_healed()).trouble == f"n4: {file} is damaged; n5: {file} is damaged"
+        assert worked(await disks(offered).mend(["n4", "n5"]))["n5"]["repaired"] == [file]
+        worked(await disks(offered).verify_healed())
+
+    do(site, work)
+    assert site["n5"].pid is not None
+
+
+def test_a_server_that_believes_what_was_harmed_is_told() -> None:
+    site = FrailSite()
+    site["n5"].believes_anything = True
+    details = worked(do(site, lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP)))["n5"]
+    assert (details["starts"], details["pid"]) == (True, 200)
+
+
+def test_a_server_that_takes_its_time_to_refuse() -> None:
+    site = FrailSite()
+    site["n5"].refuses_late = True
+    details = worked(do(site, lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP)))["n5"]
+    assert (details["starts"], details["refuses"]) == (False, "10:11 CRITICAL cannot start")
+
+
+def test_where_nothing_can_be_harmed_the_server_is_started_again() -> None:
+    site = FrailSite()
+    site["n5"].no_files = True
+    trouble = do(site, lambda offered: disks(offered).harm(["n5"], Harm.TRUNCATION)).trouble
+    assert trouble == "n5: there is no file that could be damaged that way"
+    worked(do(site, lambda offered: disks(offered).mend(["n5"])))
+    assert site["n5"].pid is not None
+
+
+def test_all_faults_together_harm_a_minority() -> None:
+    site = FrailSite()
+
+    async def work(offered: Capabilities) -> None:
+        worked(await disks(offered).harm(["n1"], Harm.BIT_FLIP))
+        refused = await disks(offered).harm(["n2", "n3"], Harm.BIT_FLIP)
+        assert str(refused.trouble).startswith("n1, n2, n3 would be damaged together")
+        assert site["n2"].pid == 100, "it is left alone"
+        worked(await disks(offered).mend(["n1"]))
+        worked(await disks(offered).harm(["n2", "n3"], Harm.BIT_FLIP))
+
+    do(site, work)
+
+
+def test_harm_cannot_be_aimed_where_the_system_does_not_say_what_its_files_hold(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.delattr(FrailSite, "files")
+    trouble = do(FrailSite(), lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP, Stored.LOG)).trouble
+    assert trouble == "fake does not say which of its files hold its log"
+
+
+def test_a_disk_that_does_not_answer_is_no_finding() -> None:
+    site = FrailSite()
+    site["n3"].no_disk = True
+    for act in (
+        lambda offered: power(offered).cut(["n3"]),
+        lambda offered: disks(offered).mend(["n3"]),
+        lambda offered: disks(offered).verify_healed(),
+        lambda offered: power(offered).verify_healed(),
+    ):
+        with pytest.raises(ControlError, match="The disk of node n3 could not be controlled: the disk does not answer"):
+            do(site, act)
+    with pytest.raises(ControlError, match="Node n3 has no disk that can fail"):
+        site.world.run(wait_for_disk(site.nodes[2]))

@@ -1,0 +1,177 @@
+"""`raftstorm pinpoint`: runs whose decisive moment is known, and runs that have none."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from raftstorm.harness.exploring.again import Again
+from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.harness.world.streams import Fork
+from raftstorm.results.curve import Curve, read_curve
+from tests.command import command
+from tests.harness.exploring.simulated import experiment
+
+SMALL = ("--cluster", "sim", "--no-swarm", "--nodes", "3", "--workload", "register", "--time-limit", "8")
+CALM = (*SMALL, "--rate", "10", "--concurrency", "1n")
+RESTARTED = (*CALM, "--bug", "forget-vote", "--nemesis", "restart", "--nemesis-interval", "8", "--seed", "34")
+"""All nodes restart once, early, and show at once that they have forgotten their votes: little is left to try."""
+
+
+def made(runs: Path, *options: str) -> Path:
+    assert command("run", *options, "--results", str(runs), "--name", "it") == 1
+    return runs / "it"
+
+
+def pinpointed(capsys: pytest.CaptureFixture[str], run: Path, *options: str) -> Curve:
+    capsys.readouterr()
+    assert command("pinpoint", str(run), "--json", *options) == 0
+    curve = read_curve(run)
+    assert curve is not None
+    assert json.loads(capsys.readouterr().out) == {"run": str(run), **json.loads(msgspec.json.encode(curve))}
+    return curve
+
+
+@pytest.mark.parametrize("at_s", [0.2, 1.5, 3.3])
+def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
+    """To the last bit: of faults that have begun, that are still to come, and that all end at once."""
+    options = {"time_limit": 4.0, "nemesis": "kill,partition,clock,packets,restart", "nemesis_interval": 1.0}
+    asked = experiment(seed=1, workload="register", swarm=False, nodes=3, rate=20.0, **options)
+    known = simulate(plan_of(msgspec.structs.replace(asked, fork=(f"{at_s}:7",))))
+    turned: list[int] = []
+
+    def before(due_ns: int) -> None:
+        if not turned and due_ns >= round(at_s * 1e9):
+            turned.append(due_ns)
+            again.turn(Fork(at_s, 7))
+
+    again = Again(plan_of(asked), before)
+    assert again.run().digest == known.digest != simulate(plan_of(asked)).digest
+
+
+@pytest.fixture(scope="module")
+def restarted(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return made(tmp_path_factory.mktemp("restarted"), *RESTARTED)
+
+
+def test_the_fault_after_which_it_is_certain_is_found(restarted: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (restart_s,) = (
+        event["time"] / 1e9
+        for event in map(json.loads, (restarted / "history.jsonl").read_text().splitlines())
+        if event["f"] == "restart" and event["type"] == "ok" and event["value"]["action"] == "begin"
+    )
+    curve = pinpointed(capsys, restarted, "--tries", "10")
+    assert curve.step is not None
+    assert curve.step.before.at_s <= restart_s <= curve.step.after.at_s <= curve.step.before.at_s + 0.01
+    assert curve.answer.startswith("It became inevitable between ")
+    assert curve.step.events == (f"restart storm-all on n1, n2, n3 began ({restart_s:.3f} s)",)
+
+
+def test_what_is_certain_from_the_start_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Faults of a schedule come whatever chance says."""
+    schedule = tmp_path / "story.toml"
+    schedule.write_text('[[fault]]\nat = 0.1\nuntil = 0.2\nkind = "kill"\nvariant = "all"\n')
+    run = made(tmp_path, *CALM, "--bug", "forget-vote", "--seed", "1", "--schedule", str(schedule))
+    curve = pinpointed(capsys, run, "--tries", "10", "--jobs", "1")
+    assert curve.step is None
+    assert curve.answer.startswith("No step: it was inevitable from the start.")
+
+
+def test_what_is_chance_at_every_moment_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Two clients are told the same log index if their requests meet, which a millisecond on the way decides."""
+    run = made(tmp_path, *CALM, "--bug", "cas-at-proposal", "--nemesis", "none", "--seed", "1")
+    curve = pinpointed(capsys, run, "--tries", "10", "--jobs", "1")
+    assert curve.step is None
+    assert curve.answer.startswith("No step: ")
+    assert "chance" in curve.answer
+    assert all(0.2 < point.share < 1 for point in curve.points)
+
+
+TALKATIVE = """
+from functools import partial
+from raftstorm.harness.cli import main, pinpoint
+pinpoint.Progress = partial(pinpoint.Progress, line_every_s=0.2)
+main()
+"""
+"""The command, with its progress shown at once: it would compute for five seconds before the first line."""
+
+
+def test_ctrl_c_leaves_what_is_known(restarted: Path, tmp_path: Path) -> None:
+    run = tmp_path / "it"
+    shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
+    asked = [sys.executable, "-c", TALKATIVE, "pinpoint", str(run), "--tries", "1000", "--jobs", "1"]
+    with subprocess.Popen(asked, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr is not None
+        for line in process.stderr:
+            if "moments" in line and not line.rstrip().endswith("| 0 tries"):
+                break
+        process.send_signal(signal.SIGINT)
+        told, _ = process.communicate(timeout=60)
+    assert process.returncode == 130
+    curve = read_curve(run)
+    assert curve is not None
+    assert not curve.complete
+    assert 0 < sum(point.tries for point in curve.points) < 1000
+    assert "The search was ended before there was an answer." in " ".join(told.split())
+
+
+def refused(capsys: pytest.CaptureFixture[str], run: Path) -> str:
+    capsys.readouterr()
+    assert command("pinpoint", str(run), "--tries", "10", "--jobs", "1") == 3
+    assert not (run / "pinpoint.json").exists()
+    return capsys.readouterr().err.splitlines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("file", "change", "says"),
+    [
+        ("run.json", {"simulation": None}, "ran on real nodes: only a run in virtual time"),
+        ("run.json", {"simulation": {"by_hand": [{}]}}, "was steered by hand"),
+        ("run.json", {"simulation": {}}, "does not hold the options"),
+        ("verdict.json", None, "was not judged: `raftstorm check it` does that"),
+        ("verdict.json", {"verdict": "valid"}, "is valid: there is no failure to look into"),
+        ("verdict.json", {"verdict": "unknown"}, "is unknown: there is no failure to look into"),
+    ],
+)
+def test_runs_without_an_answer(
+    file: str,
+    change: dict[str, Any] | None,
+    says: str,
+    restarted: Path,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    run = tmp_path / "it"
+    shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
+    if change is None:
+        (run / file).unlink()
+    else:
+        (run / file).write_text(json.dumps(json.loads((run / file).read_text()) | change))
+    assert says in refused(capsys, run)
+
+
+@pytest.mark.parametrize(
+    ("version", "says"),
+    [("0.0.9", "takes another way here: raftstorm 0.0.9 made it"), (None, "takes another way now: raftstorm or what")],
+)
+def test_a_run_that_takes_another_way_now_is_refused(
+    version: str | None, says: str, restarted: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    run = tmp_path / "it"
+    shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
+    told = json.loads((run / "run.json").read_text())
+    told["version"] = version or told["version"]
+    (run / "run.json").write_text(json.dumps(told))
+    history = (run / "history.jsonl").read_text()
+    first, rest = history.split('"time":', 1)
+    (run / "history.jsonl").write_text(f'{first}"time":1{rest[rest.index(",") :]}')
+    assert says in refused(capsys, run)

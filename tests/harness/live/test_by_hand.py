@@ -1,0 +1,150 @@
+"""A run that is steered from another terminal, as a user does it, and its session played again."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import signal
+import tomllib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from subprocess import Popen
+from typing import Any
+
+import pytest
+
+from raftstorm.checkers.history import decode
+from raftstorm.harness.nemesis.commands import Load, Note
+from raftstorm.harness.script import replayed
+from tests.command import command
+from tests.end_to_end.cleanup.machine import processes_of
+from tests.harness.whole_runs import finish, lines, run, start, wait
+
+CLUSTER = ["--nodes", "3", "--rate", "100"]
+ENOUGH = 300
+"""Operations: a twentieth of them are compare-and-sets, of which a verdict needs some."""
+
+
+@pytest.fixture(autouse=True)
+def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Others on this machine clean up too."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "tmp").mkdir()
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "tmp"))
+
+
+@dataclass
+class Session:
+    folder: Path
+    process: Popen[str]
+    capsys: pytest.CaptureFixture[str]
+
+    def do(self, *words: str) -> tuple[int, str]:
+        """In this process: another one would take longer to start than what it does."""
+        self.capsys.readouterr()
+        code = command("do", *words)
+        return code, "".join(self.capsys.readouterr()).strip()
+
+    def done(self, *words: str) -> str:
+        """What was answered, to what can be done."""
+        code, answer = self.do(*words)
+        assert code == 0, answer
+        return answer
+
+    def status(self) -> Any:
+        code, answer = self.do("status", "--json")
+        return json.loads(answer)["status"] if code == 0 else None
+
+
+@pytest.fixture
+def session(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Session]:
+    """Under load, with a leader."""
+    process = start(tmp_path, "run", "--cluster", "local", *CLUSTER, "--steered", "--name", "session")
+    session = Session(tmp_path, process, capsys)
+    wait(lambda: bool(session.status()), "the main phase", session.process)
+    yield session
+    session.process.terminate()
+    finish(session.process)
+
+
+def story(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
+    """Which faults took effect, and on whom; what was said besides."""
+    history = decode((folder / "results" / "runs" / name / "history.jsonl").read_bytes())
+    script = replayed(history, begins_ns=0, ends_ns=history.events[-1].time)
+    return [(fault.kind, fault.exact) for fault in script.faults], [said.command for said in script.said]
+
+
+def test_a_session_by_hand_is_judged_and_can_be_played_again(session: Session) -> None:
+    assert re.match(r"n\d killed, pid \d+ is gone \(h1, for 1 s\)", session.done("kill", "leader", "--for", "1s"))
+    assert "n1" in session.done("cut", "n1", "n2", "--hold")
+    session.done("note", "a <b>second</b> election")
+    assert [fault["fault"] for fault in session.status()["faults"]][-1] == "h2"
+    assert "h2" in session.done("undo")
+    session.done("load", "80")
+    wait(lambda: session.status()["faults"] == [], "the end of the first fault: it may have hit n3")
+    session.done("clock", "n3", "-30s", "--for", "1s")
+    session.done("heal")
+    code, answer = session.do("kil", "leader")
+    assert (code, "did you mean 'kill'?" in answer) == (3, True), answer
+    code, answer = session.do("kill", "n9")
+    assert (code, "n9" in answer) == (3, True), answer
+
+    wait(lambda: session.status()["ok"] > ENOUGH, "a history that proves something")
+    assert session.do("stop")[0] == 0
+    code, out, err = finish(session.process)
+    assert code == 0, out + err
+    assert "VALID" in out
+    report = (session.folder / "results" / "runs" / "session" / "report.html").read_text()
+    assert "a &lt;b&gt;second&lt;/b&gt; election" in report
+
+    faults, said = story(session.folder, "session")
+    assert [kind for kind, _ in faults] == ["kill", "partition", "clock"]
+    assert said == [Note("a <b>second</b> election"), Load(80.0)]
+    assert command("schedule", "session", "--out", "story.toml") == 0
+    ends_s = max(fault["until"] for fault in tomllib.loads(Path("story.toml").read_text())["fault"])
+    simulated = ["--cluster", "sim", "--nodes", "3", "--rate", "20", "--time-limit", f"{ends_s + 1}", "--name", "again"]
+    assert command("run", *simulated, "--schedule", "story.toml") in (0, 2)
+    assert story(session.folder, "again") == (faults, said)
+
+
+@pytest.fixture
+def screen(tmp_path: Path, name: str) -> Popen[str]:
+    """`raftstorm live` without a terminal, and clients that begin to work."""
+    screen = start(tmp_path, "live", "--cluster", "local", *CLUSTER, "--unattended", "1", "--name", name)
+    wait_for_lines(tmp_path, name, 20, screen)
+    return screen
+
+
+def wait_for_lines(folder: Path, name: str, enough: int, screen: Popen[str]) -> None:
+    """In the history: two for an operation."""
+    wait(lambda: lines(folder / "results" / "runs" / name / "history.jsonl") > enough, "operations", screen)
+
+
+def test_a_session_outlives_its_screen_and_then_ends_in_order(tmp_path: Path, name: str, screen: Popen[str]) -> None:
+    wait_for_lines(tmp_path, name, 2 * ENOUGH, screen)
+    screen.kill()
+    screen.communicate()
+    wait(lambda: processes_of(name) == {}, "the end")
+    verdict = json.loads((tmp_path / "results" / "runs" / name / "verdict.json").read_text())
+    assert verdict["verdict"] == "valid", verdict
+
+
+def test_a_session_that_is_killed_with_its_screen_is_cleaned_away(
+    tmp_path: Path, name: str, screen: Popen[str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    [session] = [pid for pid, command in processes_of(name).items() if " run " in command]
+    for pid in (session, screen.pid):
+        os.kill(pid, signal.SIGKILL)
+    screen.communicate()
+
+    def is_gone() -> bool:
+        assert command("do", "status") == 3
+        return "No run in" in capsys.readouterr().err
+
+    wait(is_gone, "the end of a process that it was just starting, and that holds its door open until it has begun")
+    assert command("check", name) in (0, 2)
+    code, out, err = run(tmp_path, "clean")
+    assert (code, name in out) == (0, True), out + err
+    assert processes_of(name) == {}

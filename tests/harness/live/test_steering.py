@@ -1,0 +1,235 @@
+"""Steering in the virtual world, on a cluster that fails where the test says so."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+
+from raftstorm.checkers.events import Event
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.live.steering import Steering
+from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
+from raftstorm.harness.run.monitor import Monitor
+from raftstorm.harness.world.sync import Queue
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
+
+KINDS = load_kinds(["partition", "kill", "pause", "clock"])
+
+
+class FakeMonitor(Monitor):
+    """Sees the fake cluster as it is."""
+
+    def __init__(self, cluster: FakeCluster) -> None:
+        self.cluster = cluster
+        self.looked_s: list[float] = []
+
+    def view(self) -> Any:
+        return self.cluster.statuses()
+
+    @property
+    def sightings(self) -> Any:
+        raise AssertionError("the status is not asked for here")
+
+    def look_closely(self, seconds: float) -> None:
+        self.looked_s.append(seconds)
+
+
+class Recorder(FakeRecorder):
+    observe: Callable[[Event], object] = print
+
+    def record(self, **fields: Any) -> Event:
+        event = super().record(**fields)
+        self.observe(event)
+        return event
+
+
+def steered(body: Callable[[Steering, FakeCluster], Coroutine[Any, Any, Any]], **scripts: list[str]) -> Recorder:
+    """Runs the body beside a nemesis, and gives what was recorded."""
+    world = VirtualWorld(0)
+    cluster = FakeCluster(world, scripts=scripts)
+    recorder = Recorder(world)
+    queue: Queue[Any] = Queue(world)
+    nemesis = Nemesis(world, KINDS, cluster.capabilities, recorder, cluster.statuses)
+    steering = Steering(
+        world,
+        KINDS,
+        cluster.nodes,
+        FakeMonitor(cluster),
+        put=queue.put,
+        give_up=nemesis.give_up,
+        finish=lambda: None,
+        load=200.0,
+        drawn=True,
+    )
+    recorder.observe = steering.observe
+
+    async def play() -> None:
+        running = world.spawn(nemesis.run(queue), name="nemesis")
+        await body(steering, cluster)
+        queue.put(Stop())
+        await running
+
+    world.run(play())
+    return recorder
+
+
+def test_a_fault_is_answered_with_its_evidence_and_ends_by_itself() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        answer = await steering.obey(["kill", "leader", "--for", "5s"])
+        assert (answer["fault"], answer["targets"], answer["evidence"]) == ("h1", ["n1"], {"did": "kill"})
+        assert answer["text"] == "n1 killed (h1, for 5 s)"
+        await cluster.world.sleep(4.9)
+        assert cluster.down == {"n1"}
+        await cluster.world.sleep(0.2)
+        assert not cluster.down
+
+    assert steered(body).lines == ["h1 begin ok", "h1 end ok"]
+
+
+def test_what_finds_no_target_is_refused_and_does_not_strike_later() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        await steering.obey(["kill", "n1", "--for", "2s"])
+        with pytest.raises(BadInput, match="kill found nobody to hit: n1 is held by another fault"):
+            await steering.obey(["kill", "n1"])
+        with pytest.raises(BadInput, match="nobody is known to lead"):
+            await steering.obey(["pause", "leader"])
+        await cluster.world.sleep(10)
+        assert cluster.whole
+
+    lines = steered(body).lines
+    assert lines == ["h1 begin ok", "h2 begin fail no-target", "h3 begin fail no-target", "h1 end ok"]
+
+
+def test_what_takes_no_effect_is_undone_and_refused() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match="kill n2 took no effect: n3: no kill"):
+            await steering.obey(["kill", "n2"])
+        await cluster.world.sleep(5)
+
+    assert steered(body, kill=["weak", "fine"]).lines == ["h1 begin fail no-effect"]
+
+
+def test_what_is_left_of_a_refused_fault_is_lifted() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match="took no effect"):
+            await steering.obey(["cut", "n1", "n2"])
+        await cluster.world.sleep(5)
+
+    lines = steered(body, cut=["weak"], heal=["weak"] * 8 + ["fine"]).lines
+    assert lines == ["h1 begin fail no-effect", "h1 end ok"]
+
+
+def test_undo_takes_the_last_one_or_the_one_that_is_named() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        for words in ("kill n1", "clock n4 -30s", "cut n2 n3"):
+            await steering.obey(words.split())
+        assert (await steering.obey(["undo"]))["fault"] == "h3"
+        assert (await steering.obey(["undo", "1"]))["fault"] == "h1"
+        with pytest.raises(BadInput, match="there are h2"):
+            await steering.obey(["undo", "h1"])
+        assert (await steering.obey(["undo"]))["fault"] == "h2"
+        with pytest.raises(BadInput, match="No fault is in force"):
+            await steering.obey(["undo"])
+        assert cluster.whole
+
+    steered(body)
+
+
+def test_heal_lifts_everything_and_keeps_drawn_faults_away() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        for words in ("kill n1 --hold", "partition n2 / n3"):
+            await steering.obey(words.split())
+        assert steering.drawn
+        await steering.obey(["heal"])
+        assert cluster.whole
+        assert not steering.drawn
+        await steering.obey(["drawn", "on"])
+        assert steering.drawn
+        assert (await steering.obey(["again", "--for", "1s"]))["text"].endswith("(h3, for 1 s)")
+
+    steered(body)
+
+
+def test_healing_keeps_no_command_waiting() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        await steering.obey(["kill", "n1"])
+        healing = cluster.world.spawn(steering.obey(["heal"]), name="heal")
+        await cluster.world.sleep(0.001)
+        began = cluster.world.now()
+        await steering.obey(["note", "while", "it", "heals"])
+        await steering.obey(["pause", "n2"])
+        assert cluster.world.now() - began < 50_000_000
+        assert not healing.done()
+        await steering.obey(["undo", "2"])
+        await healing
+
+    steered(body, restart=["weak", "weak", "fine"])
+
+
+def test_a_fault_whose_node_is_lost_counts_as_in_force() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match=r"nobody knows whether it took effect: .* \(h1, for 30 s\)"):
+            await steering.obey(["kill", "n1"])
+        await steering.obey(["undo"])
+
+    assert steered(body, kill=["lost", "fine"]).lines == ["h1 begin info control", "h1 end ok"]
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("", "What is to happen"),
+        ("klil leader", "did you mean 'kill'"),
+        ("power n1", "Nothing here can do power faults"),
+        ("load", "load takes operations a second"),
+        ("load fast", "not 'fast'"),
+        ("load -1", "not '-1'"),
+        ("load nan", "not 'nan'"),
+        ("note", "note takes what there is to say"),
+        ("drawn", "drawn takes on or off"),
+        ("again", "Nothing was asked for yet"),
+        ("heal n1", "heal takes no 'n1'"),
+        ("clock n1", "offset_s"),
+    ],
+)
+def test_what_makes_no_sense(words: str, message: str) -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match=message):
+            await steering.obey(words.split())
+
+    assert steered(body).events == []
+
+
+def test_what_was_asked_for_when_the_main_phase_ends_is_answered() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        asked = cluster.world.spawn(steering.obey(["kill", "n1"]), name="asked")
+        await cluster.world.sleep(0.001)
+        steering.over()
+        with pytest.raises(BadInput, match="the main phase has ended"):
+            await asked
+
+    steered(body)
+
+
+@pytest.mark.parametrize("words", ["undo", "heal"])
+def test_what_could_not_be_lifted_is_tried_again(words: str) -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        await steering.obey(["kill", "n1"])
+        with pytest.raises(BadInput, match="still in force"):
+            await steering.obey(["undo"])
+        await steering.obey([words])
+        assert cluster.whole
+
+    assert steered(body, restart=["weak"] * 8 + ["fine"]).lines[-1] == "h1 end ok"
+
+
+def test_nothing_is_done_after_the_main_phase() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        steering.over()
+        with pytest.raises(BadInput, match="the main phase has ended"):
+            await steering.obey(["kill", "n1"])
+
+    assert steered(body).events == []

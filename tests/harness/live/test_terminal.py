@@ -1,0 +1,99 @@
+"""`raftstorm live` in a terminal, as a user sees it. What is on the screen, tests/harness/live/test_screen.py looks at."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import pty
+import signal
+import struct
+import subprocess
+import sys
+import termios
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from select import select
+
+import pytest
+
+from tests.end_to_end.cleanup.machine import processes_of
+from tests.harness.whole_runs import DEADLINE_S, ROOT, wait
+
+F10 = b"\x1b[21~"
+
+
+class Terminal:
+    """Of the usual size, with a command in it."""
+
+    def __init__(self, folder: Path, *arguments: str) -> None:
+        self._ours, theirs = pty.openpty()
+        fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", 24, 80, 0, 0))
+        self.process = subprocess.Popen(
+            [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", *arguments],
+            cwd=folder,
+            env={**os.environ, "PYTHONPATH": str(ROOT), "TERM": "xterm-256color"},
+            stdin=theirs,
+            stdout=theirs,
+            stderr=theirs,
+        )
+        os.close(theirs)
+        self._seen = b""
+
+    def press(self, keys: bytes) -> None:
+        os.write(self._ours, keys)
+
+    def until(self, wanted: str) -> None:
+        """What came before it is not looked at again."""
+        ends_s = time.monotonic() + DEADLINE_S
+        while wanted.encode() not in self._seen:
+            assert time.monotonic() < ends_s, f"{wanted!r} never came: {self._seen[-2000:]!r}"
+            if select([self._ours], [], [], 1)[0]:
+                self._seen += os.read(self._ours, 1 << 16)
+        self._seen = self._seen.partition(wanted.encode())[2]
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        os.close(self._ours)
+
+
+@pytest.fixture
+def session(tmp_path: Path, name: str) -> Iterator[Terminal]:
+    terminal = Terminal(tmp_path, "live", "--cluster", "sim", "--nodes", "3", "--seed", "1", "--name", name)
+    terminal.until("time stands still")
+    yield terminal
+    terminal.close()
+
+
+def test_a_session_is_left_joined_again_and_judged(tmp_path: Path, name: str, session: Terminal) -> None:
+    session.press(b"q")
+    session.until(f"{name} goes on. To come back: raftstorm live --join {name}")
+    assert session.process.wait(DEADLINE_S) == 0
+
+    again = Terminal(tmp_path, "live", "--join", name)
+    try:
+        again.until("run 1s")
+        again.press(b" ")
+        again.until("main 1.")
+        again.press(F10)
+        again.until("the verdict")
+        again.press(b"q")
+        again.until(f"Report: results/runs/{name}/report.html")
+        assert again.process.wait(DEADLINE_S) in (0, 2)
+    finally:
+        again.close()
+    late = Terminal(tmp_path, "live", "--join", name)
+    try:
+        late.until(f"{name} is not going on")
+        assert late.process.wait(DEADLINE_S) == 3
+    finally:
+        late.close()
+
+
+def test_a_screen_whose_session_is_killed_says_what_is_left(name: str, session: Terminal) -> None:
+    [pid] = [pid for pid, command in processes_of(name).items() if " run " in command]
+    os.kill(pid, signal.SIGKILL)
+    session.until(f"{name} ended without a verdict")
+    assert session.process.wait(DEADLINE_S) == 3
+    wait(lambda: processes_of(name) == {}, "the end of all")

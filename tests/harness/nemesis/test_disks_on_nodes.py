@@ -1,0 +1,301 @@
+"""Power and disk faults on real nodes: what each did is shown by the node and its disk, the server does what
+docs/faults.md says, and nothing is left of any.
+
+On processes of this machine, since the same disk serves containers, where each question takes several times as long: a
+few are asked there too."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import shlex
+from collections.abc import Callable, Iterator
+from itertools import cycle, product
+from random import Random
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from raftstorm.harness.cluster import DiskFailure, Harm, Stored
+from raftstorm.harness.cluster.docker.cluster import DockerCluster
+from raftstorm.harness.cluster.local import frail
+from raftstorm.harness.errors import ControlError
+from raftstorm.harness.nemesis.disk import FaultyDisks
+from raftstorm.harness.nemesis.power import FAULT as POWER
+from raftstorm.harness.nemesis.power import Outage
+from raftstorm.harness.nemesis.replace import FAULT as REPLACE
+from raftstorm.harness.nemesis.some_variants import SomeVariants
+from raftstorm.harness.run.places import offered
+from raftstorm.harness.shell.disks import POWER_ON, ask
+from raftstorm.harness.systems.raft.system import config_path
+from tests.end_to_end.conformance.checks import every_variant, offers
+from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, proven
+
+WHY_NOT = frail.why_not()
+here = pytest.mark.skipif(WHY_NOT is not None, reason=f"no disks that can fail: {WHY_NOT}")
+
+CORRUPT, DISK_FAILED = "cannot start from what is stored", "the disk failed, the node stops"
+THREE = NAMES[:3]
+SMALL_FILES: dict[str, Any] = {"segment_bytes": 2 << 10, "snapshot_every_entries": 60, "trailing_entries": 10}
+
+
+async def leader(site: Site) -> str:
+    while (found := site.view.leader) is None:
+        await site.wait_leader()
+    return found
+
+
+async def gone(site: Site, name: str) -> None:
+    node = site.node(name)
+    async with asyncio.timeout(20):
+        while await site.system.pid(node) is not None:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
+async def log_of(site: Site, name: str) -> str:
+    return await site.shell(name, f"cat {shlex.quote(site.node(name).layout.logs)}/node.log")
+
+
+OUTAGES = ("one", "followers", "all", "at-work-leader", "at-work-majority", "torn-leader", "torn-minority")
+"""Some of each shape. tests/conformance has all of them."""
+
+
+@pytest.fixture(scope="module")
+def on_site() -> Iterator[Callable[[Check], None]]:
+    with on_one_local(SMALL_FILES, names=THREE) as do:
+        yield do
+
+
+@here
+def test_with_such_disks_a_place_can_do_all_that_it_claims(on_site: Callable[[Check], None]) -> None:
+    on_site(offers(offered("local")))
+
+
+@here
+def test_a_node_with_such_a_disk_is_replaced(on_site: Callable[[Check], None]) -> None:
+    on_site(every_variant(SomeVariants(REPLACE, ("one",))))
+
+
+@here
+def test_power(on_site: Callable[[Check], None]) -> None:
+    on_site(power)
+
+
+async def power(site: Site) -> None:
+    async with site.work():
+        for number, variant in enumerate(OUTAGES):
+            await leader(site)
+            outage = POWER.plan(variant, site.view, Random(number))
+            begun, ended = await site.begin_and_end(outage)
+            for name in outage.targets:
+                assert begun.details[name]["state"] == "gone"
+                assert ended.details[name]["pid"] != begun.details[name]["pid"]
+                if outage.torn:
+                    assert begun.details[name]["lost_bytes"] > 0
+                    assert begun.details[name]["kept_bytes"] > 0
+        await site.verify()
+        # What a sync was to make durable is lost while that sync takes its time: not at every moment of its work.
+        async with asyncio.timeout(120):
+            for effects in cycle((1, 2, 3, 4)):
+                if await lost_at_work(site, effects) > 0:
+                    break
+    await site.verify()
+    for name in site.names:
+        assert "CRITICAL" not in await log_of(site, name)
+
+
+async def lost_at_work(site: Site, effects: int) -> int:
+    """How many bytes were not durable when the leader's machine lost power so far into its work, with a slow disk."""
+    first = await leader(site)
+    proven(await FaultyDisks((first,), "slow", 0.5).begin(FAULT, site.able))
+    outage = Outage((first,), after_effects=effects)
+    lost = proven(await outage.begin("f2", site.able)).details[first]
+    assert lost["at_work"]
+    proven(await outage.end("f2", site.able))
+    proven(await FaultyDisks((first,), "slow", 0.5).end(FAULT, site.able))
+    return int(lost["lost_bytes"] + lost["kept_bytes"])
+
+
+@here
+def test_disks(on_site: Callable[[Check], None]) -> None:
+    on_site(disks)
+
+
+async def disks(site: Site) -> None:
+    async with site.work():
+        await slow(site)
+        for failure in (DiskFailure.FULL, DiskFailure.WRITES, DiskFailure.SYNCS):
+            await failing(site, failure)
+        await unreadable(site)
+        for harm, file in product(Harm, Stored):
+            await harmed(site, harm, file)
+        await site.verify()
+    await the_disk_itself_is_gone(site)
+
+
+async def slow(site: Site) -> None:
+    damage = FaultyDisks((await leader(site),), "slow", 0.4)
+    [name] = damage.targets
+    begun = proven(await damage.begin(FAULT, site.able)).details[name]
+    assert begun["probe"]["sync_s"] >= 0.3
+    node = site.node(name)
+    async with asyncio.timeout(30):
+        while (await ask(node, {"do": "status"}))[0]["syncs"] < 2:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    ended = proven(await damage.end(FAULT, site.able)).details[name]
+    assert ended["slowest_sync_s"] >= 0.3, "the server's own"
+    assert ended["probe"]["sync_s"] < begun["probe"]["sync_s"]
+
+
+async def failing(site: Site, failure: DiskFailure) -> None:
+    damage = FaultyDisks((await leader(site),), failure)
+    [name] = damage.targets
+    begun = proven(await damage.begin(FAULT, site.able)).details[name]
+    assert {"ENOSPC", "EIO"} & set(begun["probe"].values())
+    await gone(site, name)
+    assert DISK_FAILED in (await log_of(site, name)).splitlines()[-1]
+    ended = proven(await damage.end(FAULT, site.able)).details[name]
+    assert ended["pid"] != begun.get("pid")
+    if failure is DiskFailure.SYNCS:
+        assert ended["syncs_failed"] > 0
+
+
+async def unreadable(site: Site) -> None:
+    """Of two nodes at once."""
+    damage = FaultyDisks(("n2", "n3"), DiskFailure.READS)
+    begun = proven(await damage.begin(FAULT, site.able)).details
+    assert begun.keys() == {"n2", "n3"}
+    for told in begun.values():
+        assert told["starts"] is False
+        assert "cannot use the data folder" in told["refuses"]
+    assert not (await site.able.disks.verify_healed()).effective  # type: ignore[union-attr]
+    proven(await damage.end(FAULT, site.able))
+
+
+async def harmed(site: Site, harm: Harm, file: Stored) -> None:
+    """A minority, so that the others go on writing."""
+    damage = FaultyDisks(("n3",), harm, stored=file)
+    begun = await begun_at_last(site, damage)
+    for name, told in begun.items():
+        assert told["starts"] is False, (told, await log_of(site, name))
+        place = re.search(
+            rf"{CORRUPT}: {site.node(name).layout.data}/{told['file']} is damaged at byte (\d+): ", told["refuses"]
+        )
+        assert place is not None, told["refuses"]
+        assert int(place[1]) <= told.get("byte", told.get("size_bytes"))
+        assert told["file"].startswith({Stored.LOG: "wal-", Stored.SNAPSHOT: "snapshot"}[file])
+        assert told["refuses"] in (await log_of(site, name)).splitlines()
+        assert await exit_code(site, name) == 65
+    ended = proven(await damage.end(FAULT, site.able)).details
+    assert {name: told["repaired"] for name, told in ended.items()} == {
+        name: [told["file"]] for name, told in begun.items()
+    }
+
+
+async def begun_at_last(site: Site, damage: FaultyDisks) -> dict[str, Any]:
+    """As the nemesis does: just after a snapshot a log has a single segment, which cannot be made shorter."""
+    async with asyncio.timeout(60):
+        while not (begun := await damage.begin(FAULT, site.able)).effective:
+            proven(await damage.end(FAULT, site.able))
+    return begun.details
+
+
+async def exit_code(site: Site, name: str) -> int:
+    """Of a server that is started again as it is."""
+    node = site.node(name)
+    command = [node.layout.python, "-m", "node_image.runtime", "--config", config_path(node)]
+    return (await node.control.run(f"cd {node.layout.code} && {shlex.join(command)}", timeout_s=60)).exit_code
+
+
+@pytest.mark.docker
+def test_in_containers(node_image: str) -> None:
+    name = f"test-disks-{uuid4().hex[:8]}"
+    with on_one(DockerCluster(name, THREE, image=node_image, frail_disks=True), SMALL_FILES) as do:
+        do(a_few)
+
+
+async def a_few(site: Site) -> None:
+    async with site.work():
+        outage = POWER.plan("at-work-leader", site.view, Random(1))
+        begun, _ = await site.begin_and_end(outage)
+        assert begun.details[outage.targets[0]]["state"] == "gone"
+        await failing(site, DiskFailure.SYNCS)
+        await harmed(site, Harm.BIT_FLIP, Stored.LOG)
+        await site.verify()
+    await the_disk_itself_is_gone(site)
+
+
+async def the_disk_itself_is_gone(site: Site) -> None:
+    """That is trouble, and nothing that a server did. It is the last that is done there."""
+    data = site.node("n1").layout.data
+    await site.shell("n1", f"kill -9 $(pgrep -f '[n]ode_image.disk.* {data} ')")
+    assert site.able.disks is not None
+    assert site.able.power is not None
+    for doing in (site.able.disks.verify_healed(), site.able.power.restore(["n1"])):
+        with pytest.raises(
+            ControlError, match=r"ode n1 could not be controlled: the (disk does not answer|server of its)"
+        ):
+            await doing
+
+
+@here
+def test_what_a_torn_sync_has_lost_comes_from_the_leader_again() -> None:
+    with on_one_local({}, names=THREE) as do:
+        do(torn_sync)
+
+
+async def torn_sync(site: Site) -> None:
+    async with site.work():
+        name, left = await torn_log(site)
+        outage = Outage((name,))
+        cut = f"the torn end of wal-0000000001 is cut off at byte {left['size']}\n"
+        assert cut not in await log_of(site, name)
+        proven(await outage.end(FAULT, site.able))
+        assert cut in await log_of(site, name)
+        async with asyncio.timeout(30):
+            while not await has_what_the_leader_has(site, name, left["last"]):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+    await site.verify()
+
+
+async def has_what_the_leader_has(site: Site, name: str, last: int) -> bool:
+    """The three entries after that one."""
+    own, others = [(await stored(site, node))["entries"][last : last + 3] for node in (name, await leader(site))]
+    return len(own) == 3 and own == others
+
+
+async def torn_log(site: Site) -> tuple[str, dict[str, Any]]:
+    """A follower without power whose log ends within a record, and what is left of that log. (Some syncs are torn just
+    between two records.)"""
+    async with asyncio.timeout(120):
+        while True:
+            name = min({*site.names} - {await leader(site)})
+            outage = Outage((name,), torn=True)
+            begun = await outage.begin(FAULT, site.able)
+            if begun.effective:
+                await ask(site.node(name), POWER_ON)
+                left = await stored(site, name)
+                if left["torn"]:
+                    return name, left
+            proven(await outage.end(FAULT, site.able))
+
+
+STORED = """
+import json, pathlib, sys
+from node_image.storage import recover
+[log] = pathlib.Path(sys.argv[1]).iterdir()
+found = recover({log.name: log.read_bytes()})
+entries = [[entry.index, entry.term, entry.data.hex()] for entry in found.entries]
+size = found.segments[-1].size
+print(json.dumps({"torn": bool(found.effects), "size": size, "last": len(entries), "entries": entries}))
+"""
+
+
+async def stored(site: Site, name: str) -> dict[str, Any]:
+    """What the node would find if it started now: all entries, from the first one on."""
+    layout = site.node(name).layout
+    told = await site.shell(name, f"cd {layout.code} && {shlex.join([layout.python, '-c', STORED, layout.data])}")
+    found: dict[str, Any] = json.loads(told)
+    return found

@@ -1,0 +1,149 @@
+"""Faults on real containers: each takes effect, is lifted, and leaves nothing, all proven by the nodes. Restarts, and
+many faults at once, are nothing that containers have ways of their own for: tests/conformance has them.
+
+Bringing a cluster up costs more than most of what is tested: one is enough for all, and each leaves it as it was."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from random import Random
+from uuid import uuid4
+
+import pytest
+
+from raftstorm.harness.cluster import Evidence
+from raftstorm.harness.cluster.docker.cluster import DockerCluster
+from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.nemesis.clock import DRIFT_STEP_S, Jump
+from raftstorm.harness.nemesis.fault import Injection
+from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
+from raftstorm.harness.nemesis.membership import HandingOver
+from raftstorm.harness.nemesis.partition import FAULT as PARTITION
+from raftstorm.harness.nemesis.process import KILL, PAUSE
+from tests.end_to_end.conformance.checks import off_by_s
+from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, proven
+
+pytestmark = pytest.mark.docker
+FOUR = NAMES[:4]
+"""Fewer have no ring of majorities."""
+
+
+@pytest.fixture(scope="module")
+def on_site(node_image: str) -> Iterator[Callable[[Check], None]]:
+    with on_one(DockerCluster(f"test-nemesis-{uuid4().hex[:8]}", FOUR, image=node_image), config={}) as do:
+        yield do
+
+
+def test_partitions(on_site: Callable[[Check], None]) -> None:
+    on_site(partitions)
+
+
+async def partitions(site: Site) -> None:
+    network = site.able.network
+    assert network is not None
+    # A rule that is not ours, and looks a little like ours.
+    foreign = "iptables -w 5 -N raftstorm_site && iptables -w 5 -I INPUT -s 192.0.2.1 -j DROP"
+    await site.shell("n2", foreign)
+    before = await site.shell("n2", "iptables -w 5 -S")
+
+    for number, variant in enumerate(PARTITION.variants):
+        injection = PARTITION.plan(variant, site.view, Random(number))
+        begun, ended = await site.begin_and_end(injection)
+        assert set(begun.details["probes"].values()) == {"silent"}
+        assert begun.details["probes"].keys() == ended.details["probes"].keys()
+        await site.wait_leader()
+
+    split, isolated = grudges.components(FOUR[:2], FOUR[2:]), grudges.components(FOUR[:1], FOUR[1:])
+    proven(await network.cut(FAULT, split))
+    proven(await network.cut("f1.2", isolated))
+    healed = proven(await network.heal(FAULT))
+    assert "n2->n3" in healed.details["probes"]
+    assert "n1->n3" not in healed.details["probes"], "the other fault still cuts it"
+    assert not (await network.verify_healed()).effective
+    proven(await network.heal("f1.2"))
+    assert await site.shell("n2", "iptables -w 5 -S") == before
+    await site.verify()
+
+
+def test_processes_and_clocks(on_site: Callable[[Check], None]) -> None:
+    on_site(processes_and_clocks)
+
+
+async def processes_and_clocks(site: Site) -> None:
+    for kind in (PAUSE, KILL):
+        for variant in kind.variants:
+            await site.wait_leader()
+            await site.begin_and_end(kind.plan(variant, site.view, Random(1)))
+    await site.verify()
+
+    for seconds in (-90.5, 0.005, DRIFT_STEP_S[0], 120.0):
+        begun, ended = await site.begin_and_end(Jump(FOUR, seconds))
+        assert all(abs(node["read_s"] - seconds) < 0.0005 for node in begun.details.values())
+        assert all(abs(node["read_s"]) < 0.0005 for node in ended.details.values())
+    await clock_outlives_process(site)
+    await site.verify()
+
+
+async def clock_outlives_process(site: Site) -> None:
+    """A process that is killed comes back with the wrong clock, and one that is down can be set right."""
+    clock, killing = Jump(("n3",), 7.0), KILL.injection(("n3",))
+    proven(await clock.begin(FAULT, site.able))
+    proven(await killing.begin("f2", site.able))
+    proven(await killing.end("f2", site.able))
+    assert site.able.clocks is not None
+    assert off_by_s((await site.able.clocks.verify_healed()).trouble or "") == pytest.approx(7.0, abs=0.01)
+    proven(await killing.begin("f3", site.able))
+    lifted = proven(await clock.end(FAULT, site.able))
+    assert lifted.details["n3"]["process"] == "gone"
+    proven(await killing.end("f3", site.able))
+
+
+def test_membership(on_site: Callable[[Check], None]) -> None:
+    on_site(membership)
+
+
+async def membership(site: Site) -> None:
+    for variant in MEMBERSHIP.variants:
+        injection, begun, ended = await changed(site, variant)
+        if isinstance(injection, HandingOver):
+            assert begun.details["leader"] == injection.to
+        else:
+            assert begun.details["members"] == [name for name in FOUR if name not in injection.targets]
+            assert ended.details["members"] == list(FOUR)
+    await site.verify()
+
+
+async def changed(site: Site, variant: str) -> tuple[Injection, Evidence, Evidence]:
+    """Anew, if somebody else has been elected while it was planned."""
+    while True:
+        await site.wait_leader()
+        planned = site.view
+        injection = MEMBERSHIP.plan(variant, planned, Random(1))
+        begun = await injection.begin(FAULT, site.able)
+        ended = await injection.end(FAULT, site.able)
+        if not begun.effective:
+            await site.world.sleep(1)
+            await site.wait_leader()
+        if begun.effective or site.view == planned:
+            return injection, proven(begun), proven(ended)
+
+
+def test_limits(on_site: Callable[[Check], None]) -> None:
+    on_site(limited)
+
+
+async def limited(site: Site) -> None:
+    limits = site.able.limits
+    assert limits is not None
+    starved = proven(await limits.limit_cpu(["n1", "n2"], 0.03))
+    assert all(node["quota_us"] == 3000 and node["throttled"] > 0 for node in starved.details.values())
+    assert "n1: it is still limited" in str((await limits.verify_healed()).trouble)
+    proven(await limits.unlimit_cpu(["n1", "n2"]))
+    await site.verify()
+
+    ended = proven(await limits.limit_memory(["n3"]))
+    assert ended.details["n3"]["oom_kills"] >= 1
+    assert "n3: it is still limited" in str((await limits.verify_healed()).trouble)
+    back = proven(await limits.unlimit_memory(["n3"]))
+    assert back.details["n3"]["pid"] != ended.details["n3"]["pid"]
+    await site.verify()

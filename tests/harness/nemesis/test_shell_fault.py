@@ -1,0 +1,157 @@
+"""Faults made of shell commands, on processes of this machine: the example of docs/adding-a-fault.md."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.fault import FaultKind, View
+from raftstorm.harness.nemesis.shell_fault import ShellFault
+from raftstorm.harness.run.selection import resolve_faults
+from tests.command import command
+from tests.end_to_end.conformance.checks import every_variant
+from tests.end_to_end.conformance.sites import FAULT, Check, Site, denied, on_one_local, proven
+from tests.plugin import install_from
+
+VIEW = View(("n1", "n2", "n3"), "n2")
+on_linux = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
+on_two_processors = pytest.mark.skipif(
+    platform.system() != "Linux" or not {0, 1} <= os.sched_getaffinity(0), reason="the example takes two processors"
+)
+
+
+@pytest.fixture
+def one_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FaultKind]:
+    install_from("adding-a-fault.md", tmp_path / "site", monkeypatch)
+    from my_package import one_processor  # type: ignore[import-not-found]
+
+    yield one_processor.FAULT
+    for name in ("my_package", "my_package.one_processor"):
+        sys.modules.pop(name)
+
+
+@pytest.fixture(scope="module")
+def on_site() -> Iterator[Callable[[Check], None]]:
+    with on_one_local(names=VIEW.nodes, frail_disks=False) as do:
+        yield do
+
+
+class Marked(ShellFault):
+    """Leaves a file, of which the server knows nothing."""
+
+    name = "marked"
+    begins = 'echo "$NODE $PID" > "$LOGS/mark"; cat "$LOGS/mark"'
+    ends = 'rm -f "$LOGS/mark"'
+    holds = 'test -e "$LOGS/mark"'
+
+
+class Stubborn(Marked):
+    ends = "true"
+
+
+class Failing(Marked):
+    begins = "echo 'no such failpoint' >&2; exit 4"
+
+
+class Unclear(Marked):
+    holds = 'test -e "$LOGS/mark" || exit 2'
+
+
+class Brief(ShellFault):
+    name = "brief"
+    begins = 'kill -0 "$PID"'
+
+
+@on_two_processors
+def test_the_example_hits_servers_and_lets_them_go(one_processor: FaultKind, on_site: Callable[[Check], None]) -> None:
+    """As the kernel tells it."""
+
+    async def check(site: Site) -> None:
+        pids = {node.name: await site.system.pid(node) or 0 for node in site.nodes}
+        free = os.sched_getaffinity(pids["n1"])
+        injection = one_processor.exact({"nodes": ["n1", "n2"]}, site.view)
+        proven(await injection.begin(FAULT, site.able))
+        assert [os.sched_getaffinity(pids[name]) for name in ("n1", "n2", "n3")] == [{0}, {0}, free]
+        proven(await injection.end(FAULT, site.able))
+        assert {frozenset(os.sched_getaffinity(pid)) for pid in pids.values()} == {frozenset(free)}
+        await every_variant(one_processor)(site)
+
+    on_site(check)
+
+
+@on_two_processors
+@pytest.mark.usefixtures("one_processor")
+def test_a_whole_run_has_the_example(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    asked = [
+        "--nemesis",
+        "one-processor",
+        "--nemesis-interval",
+        "1",
+        "--nodes",
+        "3",
+        "--time-limit",
+        "6",
+        "--seed",
+        "1",
+    ]
+    code = command("run", "--cluster", "local", "--workload", "register", "--rate", "60", "--json", *asked)
+    told = capsys.readouterr()
+    assert code in (0, 2), told.err  # a busy machine may have time for too few operations
+    judged = {each["checker"]: each for each in json.loads(told.out.splitlines()[-1])["checkers"]}
+    assert judged["faults"]["verdict"] == "valid", judged["faults"]
+    assert "run" not in judged, "it was healed"
+
+
+@on_linux
+def test_what_a_command_knows_and_what_is_believed(on_site: Callable[[Check], None]) -> None:
+    async def check(site: Site) -> None:
+        shell = site.able.shell
+        assert shell is not None
+        pid = await site.system.pid(site.node("n1"))
+        begun = proven(await Marked().begin(FAULT, ("n1",), shell))
+        assert begun.details["command"] == {"n1": {"exit_code": 0, "printed": f"n1 {pid}"}}
+        assert "it still holds" in denied(await shell.verify_healed())
+        assert "it still holds" in denied(await Stubborn().end(FAULT, ("n1",), shell))
+        proven(await Marked().end(FAULT, ("n1",), shell))
+        proven(await shell.verify_healed())
+        assert "no such failpoint" in denied(await Failing().begin(FAULT, ("n1", "n2"), shell))
+        proven(await Unclear().begin(FAULT, ("n1",), shell))
+        assert "exit code 2" in denied(await Unclear().end(FAULT, ("n1",), shell))
+        proven(await Marked().end(FAULT, ("n1",), shell))
+        proven(await Brief().begin("f2", ("n1",), shell))
+        proven(await Brief().end("f2", ("n1",), shell))
+
+    on_site(check)
+
+
+def test_what_was_planned_can_be_made_again() -> None:
+    kind = Marked()
+    for variant in kind.variants:
+        planned = kind.plan(variant, VIEW, Random(1))
+        assert kind.exact(kind.details_of({"targets": planned.targets, **planned.describe()}), VIEW) == planned
+    with pytest.raises(BadInput, match=r"the fault marked has no 'node': did you mean 'nodes'\?"):
+        kind.exact({"node": "n1"}, VIEW)
+
+
+def test_nothing_is_lifted_without_proof() -> None:
+    with pytest.raises(TypeError, match="Unproven needs `holds`"):
+        type("Unproven", (ShellFault,), {"name": "unproven", "begins": "true", "ends": "true"})
+
+
+@pytest.mark.usefixtures("one_processor")
+def test_it_is_asked_for_by_name(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert "one-processor" not in resolve_faults(["all"], "local")
+    assert resolve_faults(["one-processor"], "local") == ("one-processor",)
+    assert command("run", "--cluster", "sim", "--nemesis", "one-processor", "--results", str(tmp_path)) == 3
+    assert "cannot do one-processor faults, which need control over its shell" in capsys.readouterr().err

@@ -1,0 +1,163 @@
+"""What somebody does who was not there: looks for a stale read, reads its report, says something about it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from playwright.sync_api import Browser, Page, Route, expect
+
+from raftstorm.harness.live.door import Door
+from raftstorm.results.comments import read_comments
+from tests.browser import opened, steady
+from tests.harness.serve.serving import Served, served
+from tests.results.folders import make
+from tests.results.test_index import STALE, write
+
+REPORT = """<!doctype html><html><head><meta charset="utf-8">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
+</head><body><h1>Invalid</h1></body></html>"""
+"""Its policy lets none of its scripts run, and ours is there all the same."""
+
+
+def test_a_stale_read_is_found_by_typing(page: Page, server: Served) -> None:
+    page.goto(server.url)
+    expect(page.locator(".runs .name a")).to_have_count(4)
+    page.keyboard.type("stale re")  # the search has the focus
+    expect(page.locator(".runs .name a")).to_have_text(["rival", "stale"])
+    page.select_option("[name=place]", "sim")
+    expect(page.locator(".runs .name a")).to_have_text(["rival"])
+    assert page.url == f"{server.url}?text=stale+re&place=sim"
+    page.reload()
+    expect(page.locator(".runs .name a")).to_have_text(["rival"])
+    assert page.input_value("[name=text]") == "stale re"
+
+
+def test_runs_are_found_though_a_request_is_lost(page: Page, server: Served) -> None:
+    """As browsers lose them when a network changes."""
+    page.goto(server.url)
+    page.evaluate("""() => {
+        const ask = window.fetch;
+        window.fetch = () => { window.fetch = ask; return Promise.reject(new TypeError("Failed to fetch")); };
+    }""")
+    page.fill("[name=text]", "stale")
+    expect(page.locator(".runs .name a")).to_have_text(["rival", "stale"])
+
+
+def test_a_run_that_goes_on_is_told_once(page: Page, tmp_path: Path) -> None:
+    """Although the browser connects again after an interruption, and hears everything again."""
+    connected: list[str] = []
+
+    def tell(route: Route) -> None:
+        connected.append(route.request.url)
+        story = 'retry: 10\n\ndata: {"event": "leader", "at_s": 1, "text": "n1 leads term 1"}\n\n'
+        route.fulfill(content_type="text/event-stream", body=story)
+
+    (tmp_path / "now").mkdir()
+    (tmp_path / "now" / "run.json").write_text("{}")
+    (tmp_path / "now" / "history.jsonl").write_text("")
+    page.route("**/events", tell)
+    with served(tmp_path) as server, Door(tmp_path / "now"):
+        page.goto(f"{server.url}runs/now/")
+        while len(connected) < 3:
+            page.wait_for_timeout(20)
+        expect(page.locator("#story li")).to_have_count(1)
+
+
+def test_a_run_is_read_and_commented(browser: Browser, server: Served, runs: Path) -> None:
+    (runs / "stale" / "report.html").write_text(REPORT)
+    with opened(browser, viewport={"width": 1280, "height": 800}) as page, opened(browser) as colleague:
+        page.goto(f"{server.url}runs/stale/")
+        report = page.frame_locator("#report")
+        expect(report.locator("h1")).to_contain_text("Invalid")
+        report.locator("body").evaluate("() => { location.hash = 't=4.0-4.5&op=42' }")
+        page.wait_for_url("**/runs/stale/#t=4.0-4.5&op=42")
+        page.click("#talk")
+        page.fill("[name=text]", "Here <b>n1</b> was cut off")
+        page.fill("[name=by]", "Ann")
+        page.click("text=Comment >> nth=-1")
+        expect(page.locator(".comment p")).to_have_text("Here <b>n1</b> was cut off")
+        (said,) = read_comments(runs / "stale")
+        assert (said.by, said.from_s, said.to_s, said.operation) == ("Ann", 4.0, 4.5, 42)
+
+        colleague.goto(f"{server.url}runs/stale/")
+        colleague.click(".comment a")
+        colleague.wait_for_url("**#t=4-4.5&op=42")
+        shown = colleague.frame_locator("#report").locator("body")
+        colleague.wait_for_function("() => document.getElementById('number').textContent === '1'")
+        assert shown.evaluate("() => location.hash") == "#t=4-4.5&op=42"
+
+
+def test_two_runs_are_chosen_and_compared(page: Page, server: Served) -> None:
+    """The first stays chosen while somebody looks for the second."""
+    page.goto(server.url)
+    page.check(".pick [value=quiet]")
+    expect(page.locator("#compare")).to_be_disabled()
+    page.fill("[name=text]", "stale")
+    expect(page.locator(".runs .name a")).to_have_text(["rival", "stale"])
+    page.goto(f"{server.url}runs/rival/")
+    page.check(".pick input")
+    page.click("#compare")
+    page.wait_for_url("**/compare?run=quiet&run=rival")
+    expect(page.locator("tr", has_text="votes-are-kept")).to_be_visible()
+
+
+def test_two_runs_are_aligned_at_a_fault(page: Page, tmp_path: Path) -> None:
+    """One of them was kept by a night."""
+    make(tmp_path / "runs" / "longer", operations=200, seconds=30)
+    make(tmp_path / "nights" / "monday" / "failures" / "shorter", operations=200, seconds=20)
+    with served(tmp_path / "runs") as server:
+        page.goto(f"{server.url}compare?run=longer&run=monday/failures/shorter")
+        told = page.locator("#aligned")
+        expect(told).to_have_text("Aligned at partition isolate-leader. Run 2 is drawn 1.6 s later.")
+        page.click("#from-begin")
+        expect(told).to_have_text("Both from their beginning.")
+        page.locator("[data-began]").nth(2).click()
+        expect(told).to_have_text("Aligned at kill leader. Run 2 is drawn 3.5 s later.")
+        page.click("thead a >> nth=1")
+        page.wait_for_url("**/nights/monday/failures/shorter/")
+
+
+def test_two_thousand_runs(browser: Browser, tmp_path: Path) -> None:
+    """Older ones come while one scrolls, and nothing is wider than a phone."""
+    for number in range(2000):
+        write(tmp_path, f"r{number:04}", 1 + number // 100, [STALE] if number % 400 == 0 else [])
+    with served(tmp_path) as server, opened(browser, viewport={"width": 390, "height": 800}) as page:
+        page.goto(server.url)
+        expect(page.locator(".counts b")).to_have_text("2,000")
+        rows = page.locator(".runs tbody tr")
+        before = rows.count()
+        page.mouse.wheel(0, 1_000_000)
+        expect(rows).not_to_have_count(before)
+        assert page.evaluate("document.documentElement.scrollWidth") == 390
+        page.fill("[name=text]", "stale read 42")
+        expect(page.locator(".runs .name a")).to_have_text(["r1600", "r1200", "r0800", "r0400", "r0000"])
+
+
+def test_a_report_by_itself_leads_to_its_comments(page: Page, server: Served) -> None:
+    page.goto(f"{server.url}runs/stale/report.html#t=4-5")
+    page.wait_for_url("**/runs/stale/#t=4-5")
+
+
+PRYING = """<!doctype html><html><head></head><body><script>
+const tried = {
+  page: () => parent.document.title,
+  cookie: () => document.cookie,
+  storage: () => localStorage.length,
+  request: () => { const ask = new XMLHttpRequest(); ask.open("GET", "/", false); ask.send(); return ask.status; },
+};
+for (const [name, attempt] of Object.entries(tried)) {
+  const line = document.body.appendChild(document.createElement("p"));
+  try { line.textContent = `${name}: ${attempt()}`; } catch { line.textContent = `${name}: refused`; }
+}
+</script></body></html>"""
+
+
+def test_a_report_reaches_nothing_but_itself(browser: Browser, server: Served, runs: Path) -> None:
+    """It may come from any machine. The browser complains in the console, so this page is none that tests listen to."""
+    (runs / "quiet" / "report.html").write_text(PRYING)
+    page = browser.new_page()
+    steady(page.context)
+    page.goto(f"{server.url}runs/quiet/")
+    refused = [f"{what}: refused" for what in ("page", "cookie", "storage", "request")]
+    expect(page.frame_locator("#report").locator("p")).to_have_text(refused)
+    page.close()

@@ -1,0 +1,126 @@
+"""`--node-source` in the simulator: somebody's own node, in our process and in those that search."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import raftstorm.node_image.raft
+from raftstorm.harness.run import changed_node
+from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.harness.systems.raft.source import shipped_source
+from tests.command import command
+from tests.harness.exploring.simulated import experiment
+
+pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+
+QUICK = ("--cluster", "sim", "--seed", "1", "--time-limit", "3", "--rate", "50")
+LAX = ("raft/quorum.py", "> len(voters) // 2 for voters", ">= len(voters) // 2 for voters")
+"""Two of five elect a leader."""
+
+
+def copied(name: str, *changes: tuple[str, str, str], absolute: bool = False) -> Path:
+    """The node's sources in a folder, with a change in each of some files. `absolute`: it imports itself by the name
+    that it has on nodes."""
+    folder = Path(name)
+    shutil.copytree(shipped_source(), folder, ignore=shutil.ignore_patterns("__pycache__"))
+    for file, old, new in changes:
+        found = [path for path in folder.glob(file) if re.search(old, path.read_text())]
+        assert found, f"there is no {old} in {file}"
+        for path in found:
+            path.write_text(re.sub(old, lambda _, new=new: new, path.read_text()))
+    for path in folder.rglob("*.py") if absolute else ():
+        package = ("node_image", *path.relative_to(folder).parent.parts)
+        path.write_text(re.sub(r"(?m)^( *from )(\.+)([\w.]*)", partial(_named, package), path.read_text()))
+    return folder
+
+
+def _named(package: tuple[str, ...], match: re.Match[str]) -> str:
+    above = package[: len(package) + 1 - len(match[2])]
+    return match[1] + ".".join([*above, *filter(None, [match[3]])])
+
+
+@pytest.mark.parametrize("absolute", [False, True])
+def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
+    folder = copied("mine", absolute=absolute)
+    usual = experiment(time_limit=3)
+    with changed_node.simulated(experiment(time_limit=3, node_source=str(folder))):
+        import node_image.raft as by_its_own_name
+        import raftstorm.node_image.raft as by_ours
+        from raftstorm.harness.simulation import simulate as anew
+
+        assert by_its_own_name is by_ours
+        assert Path(by_ours.__file__).is_relative_to(folder.resolve())
+        assert anew.simulate(plan_of(usual)).digest == simulate(plan_of(usual)).digest
+    from raftstorm.harness.simulation import simulate as before
+
+    assert before.simulate is simulate
+    assert Path(raftstorm.node_image.raft.__file__).is_relative_to(shipped_source())
+    assert not list(folder.rglob("__pycache__"))
+
+
+def test_what_a_search_finds_in_it_can_be_repeated_and_judged(capsys: pytest.CaptureFixture[str]) -> None:
+    copied("mine", (LAX[0], re.escape(LAX[1]), LAX[2]), absolute=True)
+    search = ("--node-source", "mine", "--seed", "1", "--runs", "40", "--jobs", "2", "--name", "s", "--json")
+    assert command("explore", *search) == 1
+    finding = _told(capsys)["findings"][0]
+    assert "--node-source mine" in finding["command"]
+    assert command(*finding["command"].split()[1:], "--name", "again", "--json") == 1
+    run = json.loads(Path("results/runs/again/run.json").read_text())
+    assert run["simulation"]["digest"] == finding["digest"]
+    assert command("shrink", "again", "--jobs", "1") == 3
+    assert "It fails before clients have done anything" in capsys.readouterr().err
+    shutil.rmtree("mine")
+    assert command("check", "again") == 1
+
+
+def test_it_is_simulated_as_it_is_when_the_run_begins() -> None:
+    folder = copied("mine")
+    assert command("run", *QUICK, "--node-source", "mine", "--name", "one") in (0, 2)
+    path = folder / "driver" / "node.py"
+    path.write_text(path.read_text() + "\nraise RuntimeError('half a thought')\n")
+    assert command("run", *QUICK, "--node-source", "mine") == 3
+
+
+def test_its_own_bugs(capsys: pytest.CaptureFixture[str]) -> None:
+    copied("mine", ("bugs.py", '"forget-vote"', '"lose-vote"'))
+    bug = ("--bug", "lose-vote")
+    assert command("run", "--cluster", "sim", "--seed", "2", "--rate", "50", *bug, "--node-source", "mine") == 1
+    assert command("run", *QUICK, *bug) == 3
+    assert "There is no bug named 'lose-vote'" in capsys.readouterr().err
+    hunt = ("hunt", "lose-vote", "--runs-per-bug", "2", "--time-limit", "3", "--rate", "50", "--jobs", "1", "--json")
+    for arguments in (("--node-source", "mine", *hunt), (*hunt, "--node-source", "mine", "--fresh")):
+        assert command("bugs", *arguments) == 0
+        assert [row["found"] for row in _told(capsys)["bugs"]] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("change", "sentence"),
+    [
+        (("driver/node.py", "class Node", "class Knot"), "cannot import name 'Node' from 'raftstorm.node_image.driver"),
+        (("driver/node.py", "class Node", "class"), "SyntaxError: "),
+        (("driver/config.py", "session_ttl_entries", "session_ttl"), "unexpected keyword argument 'session_ttl_en"),
+        (("**/*.py", r"\bapplied_hash\b", "hash_of_all"), "'Replica' object has no attribute 'applied_hash'"),
+    ],
+)
+def test_what_the_simulator_misses_in_it_is_told_in_a_sentence(
+    change: tuple[str, str, str], sentence: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    copied("mine", change)
+    assert command("run", *QUICK, "--node-source", "mine") == 3
+    said = capsys.readouterr().err
+    assert sentence in said
+    assert said.count("\n") == 1
+    assert not Path("results").exists()
+
+
+def _told(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
+    said: dict[str, Any] = json.loads(capsys.readouterr().out.splitlines()[-1])
+    return said

@@ -1,0 +1,86 @@
+"""Members side by side at the end of a simulated run: whoever holds something else is found, though no client sees it
+and nobody looks into the nodes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftstorm.checkers.history import decode
+from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness.cluster import Link
+from raftstorm.harness.exploring.trial import Trial, judge_simulated, run_trial
+from raftstorm.harness.run import changed_node
+from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.states import judged, states_at_the_end
+from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
+from raftstorm.harness.simulation.simulate import Simulated, simulate
+from tests.harness.exploring.simulated import experiment
+from tests.harness.simulation.small import follower, lead, run, started, until
+from tests.harness.simulation.test_changed_node import copied
+
+QUIET: dict[str, Any] = {"seed": 1, "time_limit": 1.0, "workload": "leases", "nemesis": "none"}
+
+
+async def write(cluster: SimulatedCluster, keys: int) -> None:
+    """A set gets an element, or loses it again before so many keys are written."""
+    node = next(node for node in cluster.nodes if node.name == lead(cluster).name)
+    session = SimulatedSystem(cluster).connect(cluster.world, node, timeout_s=2.0, session=f"s{keys}")
+    await (session.set_remove("set", 1) if keys else session.set_add("set", 1))
+    for number in range(keys):
+        await session.write(f"k{number}", number)
+    session.close()
+
+
+def after_a_snapshot(bug: str | None) -> Result:
+    """A follower that has missed a lot is given one. As with real nodes, nobody compares its state with that."""
+    cluster = started(bug=bug, snapshot_every_entries=20, trailing_entries=5)
+    cluster.safety._replaces_its_state = lambda node, snapshot: None  # type: ignore[method-assign]
+    behind = follower(cluster)
+    run(cluster, write(cluster, 0))
+    until(cluster, lambda: behind.node is not None and behind.node.replica.applied == len(cluster.safety.committed))
+    others = [name for name in cluster.names if name != behind.name]
+    links = [link for other in others for link in (Link(behind.name, other), Link(other, behind.name))]
+    cluster.network.cut(links)
+    run(cluster, write(cluster, 40))
+    cluster.network.mend(links)
+    states = run(cluster, states_at_the_end(cluster.world, SimulatedSystem(cluster), cluster.nodes))
+    assert cluster.safety.installed == 1
+    return judged(states)
+
+
+def test_a_snapshot_that_was_added_to_the_state() -> None:
+    assert after_a_snapshot(None).verdict is Verdict.VALID
+    [anomaly] = after_a_snapshot("merge-snapshot").anomalies
+    assert anomaly.kind == "members-differ"
+    assert "have objects" in anomaly.text
+    assert "values" not in anomaly.text
+
+
+def verdicts(outcome: Simulated) -> dict[str, Verdict]:
+    """By checker."""
+    results = judge_simulated(outcome, decode(b"".join(outcome.history)))
+    return {result.checker: result.verdict for result in results}
+
+
+def test_it_alone_finds_what_no_client_has_seen() -> None:
+    usual = verdicts(simulate(plan_of(experiment(**QUIET))))
+    assert usual.pop("member-states") is Verdict.VALID
+    assert set(usual.values()) == {Verdict.VALID}
+    [found] = run_trial(Trial(experiment(**QUIET, bug="expiry-by-clock"))).findings
+    assert (found.checker, found.rule) == ("member-states", "same-log-same-state")
+
+
+@pytest.mark.usefixtures("in_a_folder_of_its_own")
+def test_nothing_is_compared_of_nodes_that_do_not_know_the_question() -> None:
+    """Like those of version 0.1.0."""
+    folder = copied("older", ("replica/replica.py", 'case "state"', 'case "something else"'))
+    with changed_node.simulated(experiment(**QUIET, node_source=str(folder))):
+        from raftstorm.harness.simulation.simulate import simulate as anew
+
+        outcome = anew(plan_of(experiment(**QUIET)))
+    assert "comparing members" in [phase["name"] for phase in outcome.phases]
+    told = verdicts(outcome)
+    assert "member-states" not in told
+    assert set(told.values()) == {Verdict.VALID}

@@ -1,0 +1,64 @@
+"""Who has to answer other nodes, on clusters with and without the bugs that keep silent."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from raftstorm.harness.cluster import Link
+from raftstorm.harness.simulation.cluster import SimulatedCluster
+from tests.harness.simulation.small import follower, lead, make, pass_time, started
+
+
+def noticed(cluster: SimulatedCluster) -> list[str]:
+    found: list[str] = []
+    cluster.safety.notice = lambda broken: found.append(broken.text)
+    return found
+
+
+@pytest.mark.parametrize("bug", [None, "silent-in-a-newer-term"])
+def test_a_node_that_has_stood_in_vain(bug: str | None) -> None:
+    """It was told to stand, and nobody has heard it."""
+    cluster = started(3, bug=bug)
+    found = noticed(cluster)
+    pass_time(cluster, 0.1)
+    name, first = follower(cluster).name, lead(cluster).node.raft.term  # type: ignore[union-attr]
+    unheard = [Link(name, other) for other in cluster.names if other != name]
+    request = {"id": 1, "op": "transfer", "to": name}
+    lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))
+    cluster.network.cut(unheard)
+    pass_time(cluster, 0.1)
+    cluster.network.mend(unheard)
+    pass_time(cluster, 3)
+    assert (lead(cluster).node.raft.term == first) == (bug is not None)  # type: ignore[union-attr]
+    assert len(found) == (bug is not None)
+    assert all(text.startswith(f"{name}, in term {first + 1}, ignores ") for text in found)
+
+
+@pytest.mark.parametrize("bug", [None, "learners-ignore-candidates"])
+def test_a_voter_that_does_not_know_of_its_vote(bug: str | None) -> None:
+    cluster = make(3, bug=bug)
+    found = noticed(cluster)
+    promoted = cluster.machines["n3"]
+    promoted.config = replace(promoted.config, voters=frozenset({"n1", "n2"}))
+    cluster.machines["n1"].start()
+    promoted.start()
+    pass_time(cluster, 5)
+    assert (cluster.leader is None) == (bug is not None)
+    assert len(found) == (bug is not None)
+    assert all(text.startswith("n3 ignores n1, which asks for its vote, ") for text in found)
+
+
+def test_whoever_may_hear_a_leader_need_not_answer() -> None:
+    """One that returns asks for votes before it has heard the leader; and one that hears nobody asks for ever."""
+    cluster = started(5)
+    found = noticed(cluster)
+    name = follower(cluster).name
+    deaf = [Link(other, name) for other in cluster.names if other != name]
+    for _ in range(5):
+        cluster.network.cut(deaf)
+        pass_time(cluster, 2)
+        cluster.network.mend(deaf)
+        pass_time(cluster, 0.5)
+    assert found == []

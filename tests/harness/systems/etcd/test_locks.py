@@ -1,0 +1,145 @@
+"""Locks by etcd's lock and lease calls: one node, scripted, in virtual time."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.systems.etcd.client import EtcdSession
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.harness.systems.etcd.fake import CLOSE, SILENCE, Call, Error, FakeEtcd, ask, done, kvs, text
+
+ACQUIRE: Call = lambda kv: kv.acquire("k")  # noqa: E731
+RELEASE: Call = lambda kv: kv.release("k", 8)  # noqa: E731
+LEASE = done(7, ID="123", TTL="60")
+LOCKED = done(9, key=text("k/7b"))
+GONE = Error("etcdserver: requested lease not found", 404)
+FULL = Error("etcdserver: mvcc: database space exceeded", 429)
+COMPACTED = Error("etcdserver: mvcc: required revision has been compacted", 400)
+
+
+def lock_key(revision: int) -> dict[str, Any]:
+    return done(9, **kvs({"key": text("k/7b"), "create_revision": str(revision), "lease": "123"}))
+
+
+@pytest.mark.parametrize(
+    ("answers", "outcome"),
+    [
+        ([LEASE, LOCKED, lock_key(8)], Answer(value=8, log_index=9)),
+        # Without a key, a lease holds nothing.
+        ([SILENCE], (Definite, "timeout")),
+        ([Error("etcdserver: request timed out")], (Definite, "etcd-timeout")),
+        # Who waits no longer gives up its lease, and is certain only if that was confirmed.
+        ([LEASE, SILENCE, done(9)], (Refused, "held")),
+        ([LEASE, SILENCE, GONE], (Refused, "held")),
+        ([LEASE, SILENCE, SILENCE], (Indefinite, "timeout")),
+        ([LEASE, SILENCE, CLOSE], (Indefinite, "timeout")),
+        ([LEASE, Error("etcdserver: leader changed"), done(9)], (Definite, "leader-changed")),
+        ([LEASE, CLOSE, Error("etcdserver: request timed out")], (Indefinite, "connection-broken")),
+        ([LEASE, GONE, GONE], (Definite, "lease-not-found")),
+        # The key may have been written all the same, so an error says nothing until the lease is gone.
+        ([LEASE, FULL, done(9)], (Definite, "no-space")),
+        ([LEASE, FULL, Error("etcdserver: request timed out")], (Indefinite, "no-space")),
+        ([LEASE, COMPACTED, CLOSE], (Indefinite, "compacted")),
+        ([LEASE, Error("etcdserver: too many requests"), CLOSE], (Definite, "too-many-requests")),
+        # It was given the lock without being told its token.
+        ([LEASE, LOCKED, SILENCE, done(9)], (Definite, "timeout")),
+        ([LEASE, LOCKED, SILENCE, SILENCE], (Indefinite, "timeout")),
+        ([LEASE, LOCKED, Error("etcdserver: too many requests"), CLOSE], (Indefinite, "too-many-requests")),
+        ([LEASE, LOCKED, done(9)], (Refused, "not-held")),
+    ],
+)
+def test_acquire(answers: list[Any], outcome: Any) -> None:
+    world = VirtualWorld()
+    FakeEtcd(world, answers)
+    assert ask(world, ACQUIRE) == [outcome]
+
+
+@pytest.mark.parametrize(
+    ("answers", "outcome"),
+    [
+        ([lock_key(8), done(10, succeeded=True)], Answer(value=8, log_index=10)),
+        ([lock_key(8), done(10)], (Refused, "not-held")),
+        ([lock_key(7)], (Refused, "not-held")),
+        ([done(9)], (Refused, "not-held")),
+        ([SILENCE], (Definite, "timeout")),
+        ([lock_key(8), SILENCE], (Indefinite, "timeout")),
+    ],
+)
+def test_release(answers: list[Any], outcome: Any) -> None:
+    world = VirtualWorld()
+    FakeEtcd(world, answers)
+    assert ask(world, RELEASE) == [outcome]
+
+
+@pytest.mark.parametrize(
+    ("call", "answers"),
+    [
+        (ACQUIRE, [LEASE, FULL, SILENCE]),
+        (ACQUIRE, [LEASE, SILENCE, CLOSE]),
+        (ACQUIRE, [LEASE, LOCKED, SILENCE, CLOSE]),
+        (RELEASE, [lock_key(8), SILENCE]),
+    ],
+)
+def test_what_may_be_held_by_nobody_is_given_up_though_the_session_is_closed(call: Call, answers: list[Any]) -> None:
+    world = VirtualWorld()
+    etcd = FakeEtcd(world, [*answers, Error("etcdserver: no leader"), CLOSE, done(9)])
+
+    async def close_and_wait(kv: EtcdSession) -> Answer:
+        with pytest.raises(Indefinite):
+            await call(kv)
+        kv.close()
+        await world.sleep(30)
+        return Answer()
+
+    assert ask(world, close_and_wait) == [Answer()]
+    assert etcd.requests[len(answers) :] == [("/v3/lease/revoke", {"ID": "123"})] * 3
+
+
+def test_an_acquire_that_is_cancelled_holds_nothing() -> None:
+    world = VirtualWorld()
+    etcd = FakeEtcd(world, [LEASE, SILENCE, done(9)])
+
+    async def cancel(kv: EtcdSession) -> Answer:
+        acquiring = world.spawn(kv.acquire("k"), name="acquire")
+        await world.sleep(0.2)
+        acquiring.cancel()
+        await world.sleep(1)
+        return Answer()
+
+    assert ask(world, cancel) == [Answer()]
+    assert etcd.requests[-1] == ("/v3/lease/revoke", {"ID": "123"})
+
+
+@pytest.mark.parametrize(("seconds", "ttl"), [(1.0, "1"), (2.5, "3")])
+def test_a_hold_lasts_so_long_or_longer(seconds: float, ttl: str) -> None:
+    world = VirtualWorld()
+    etcd = FakeEtcd(world, [LEASE, LOCKED, lock_key(8)])
+    ask(world, lambda kv: kv.acquire_for("k", seconds))
+    assert etcd.requests[0] == ("/v3/lease/grant", {"TTL": ttl})
+    assert etcd.requests[1] == ("/v3/lock/lock", {"name": text("k"), "lease": "123"})
+
+
+@pytest.mark.parametrize("ends", ["release", "close"])
+def test_a_hold_is_kept_alive_until_it_is_released_or_its_session_closed(ends: str) -> None:
+    world = VirtualWorld()
+    kept = {"result": {"ID": "123", "TTL": "3"}}
+    end = [lock_key(8), done(10, succeeded=True)] if ends == "release" else []
+    etcd = FakeEtcd(world, [LEASE, LOCKED, lock_key(8), kept, Error("etcdserver: no leader"), kept, *end])
+
+    async def hold(kv: EtcdSession) -> Answer:
+        answer = await kv.acquire_kept("k", 3.0)
+        await world.sleep(3.5)
+        if ends == "release":
+            await kv.release("k", 8)
+        else:
+            kv.close()
+        await world.sleep(30)
+        return answer
+
+    assert ask(world, hold) == [Answer(value=8, log_index=9)]
+    assert [request for request in etcd.requests if request.path.endswith("keepalive")] == [
+        ("/v3/lease/keepalive", {"ID": "123"})
+    ] * 3

@@ -1,0 +1,234 @@
+"""How nodes of etcd leave and come back, told by a cluster that keeps etcd's rules and has no servers."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine, Sequence
+from itertools import count
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.cluster import Evidence, Node
+from raftstorm.harness.errors import ServerEnded
+from raftstorm.harness.system import Status
+from raftstorm.harness.systems.etcd.keys import DELETE
+from raftstorm.harness.systems.etcd.membership import (
+    ADD,
+    HAND_OVER,
+    PATIENCE_S,
+    PROMOTE,
+    REMOVE,
+    EtcdMembership,
+    peer_url,
+)
+from raftstorm.harness.systems.etcd.status import MEMBERS
+from raftstorm.harness.world import World
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.harness.systems.etcd.fake import HOST, PORT, SILENCE, Error, FakeEtcd, Request, done
+
+NAMES = ("n1", "n2", "n3")
+BEHIND = Error("etcdserver: can only promote a learner member which is in sync with leader", 400)
+
+
+class Members:
+    """`Newcomers` too. `troubles`: what is said to the next calls of a path, instead of doing what they ask for."""
+
+    def __init__(self) -> None:
+        self.world = VirtualWorld()
+        self.nodes = [Node(name, HOST, PORT + n, f"10.0.0.{n}:7000", None) for n, name in enumerate(NAMES)]  # type: ignore[arg-type]
+        self.ids = {name: n for n, name in enumerate(NAMES, 1)}
+        """Of those that are members."""
+        self.learner: str | None = None
+        self.leader: str | None = "n1"
+        self.runs = dict(self.ids)
+        """Node -> the member that its server is."""
+        self.joined: list[tuple[str, list[str]]] = []
+        self.asked: list[str] = []
+        self.troubles: dict[str, list[Any]] = {}
+        self.starts_s = 0.0
+        self._new_ids = count(100)
+        for node in self.nodes:
+            FakeEtcd(self.world, self.answer, port=node.port)
+        self.membership = EtcdMembership(self.world, self.nodes, self)
+
+    def run(self, work: Coroutine[Any, Any, Evidence]) -> Evidence:
+        return self.world.run(work)
+
+    # What etcd does
+
+    def answer(self, request: Request) -> Any:
+        told, path = request.body, request.path
+        self.asked += [path] if path not in (DELETE, MEMBERS) else []
+        if self.troubles.get(path):
+            return self.troubles[path].pop(0)
+        named = {member: name for name, member in self.ids.items()}
+        if path == ADD:
+            assert told["isLearner"]
+            assert self.learner is None
+            self.learner = next(node.name for node in self.nodes if [peer_url(node)] == told["peerURLs"])
+            self.ids[self.learner] = next(self._new_ids)
+        elif path == REMOVE:
+            self._remove(named[int(told["ID"])])
+        elif path == PROMOTE:
+            assert self.runs[named[int(told["ID"])]] == int(told["ID"])
+            self.learner = None
+        elif path == HAND_OVER:
+            self.leader = named[int(told["targetID"])]
+        return done(1, members=[self._member(node) for node in self.nodes if node.name in self.ids])
+
+    def _remove(self, name: str) -> None:
+        voters = set(self.ids) - {self.learner}
+        assert voters > {name} or name == self.learner, "somebody has to vote"
+        assert len(voters) > 2 or name != self.leader, "whoever stays may not know that it is alone"
+        del self.ids[name]
+        self.learner = None if name == self.learner else self.learner
+        if name == self.leader:
+            self.leader = min(self.ids)
+
+    def _member(self, node: Node) -> dict[str, Any]:
+        learns = {"isLearner": True} if node.name == self.learner else {}
+        return {"ID": str(self.ids[node.name]), "peerURLs": [peer_url(node)], **learns}
+
+    # What is done on nodes
+
+    async def renew(self, node: Node, members: Sequence[Node]) -> None:
+        self.joined.append((node.name, [member.name for member in members]))
+        self.runs[node.name] = 0
+
+    async def start(self, node: Node) -> int:
+        if self.troubles.get("start"):
+            raise self.troubles["start"].pop(0)
+        await self.world.sleep(self.starts_s)
+        self.runs[node.name] = self.runs[node.name] or self.ids[node.name]
+        return 71
+
+    async def pid(self, node: Node) -> int | None:
+        return 71 if self.runs[node.name] else None
+
+    async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
+        role = "leader" if node.name == self.leader else "follower"
+        runs = self.runs[node.name] != 0
+        return Status(id=node.name, term=4, role=role, leader=None, commit=0, applied=0) if runs else None
+
+
+def effective(evidence: Evidence) -> dict[str, Any]:
+    assert evidence.effective, evidence.trouble
+    return evidence.details
+
+
+@pytest.mark.parametrize("name", ["n1", "n3"])
+def test_who_has_left_comes_back_as_a_new_member(name: str) -> None:
+    cluster = Members()
+    others = [other for other in NAMES if other != name]
+    assert effective(cluster.run(cluster.membership.remove("f1", [name]))) == {"members": others}
+    assert list(cluster.ids) == others
+    assert "not ['n1', 'n2', 'n3']" in str(cluster.run(cluster.membership.verify_healed()).trouble)
+    for _ in range(2):
+        assert effective(cluster.run(cluster.membership.restore("f1"))) == {"members": list(NAMES)}
+    assert cluster.ids[name] == 100
+    assert cluster.joined == [(name, list(NAMES))]
+    effective(cluster.run(cluster.membership.verify_healed()))
+
+
+def test_one_by_one_until_one_is_left() -> None:
+    """The leader goes last, and hands over to the one that stays."""
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n1", "n2"])))
+    assert cluster.asked == [REMOVE, HAND_OVER, REMOVE]
+    assert (cluster.leader, list(cluster.ids)) == ("n3", ["n3"])
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert cluster.joined == [("n1", ["n1", "n3"]), ("n2", list(NAMES))]
+
+
+def test_who_is_to_stay_votes_before_all_others_leave() -> None:
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n3"])))
+    cluster.troubles[PROMOTE] = [BEHIND] * 999
+    assert "learner-behind" in str(cluster.run(cluster.membership.restore("f1")).trouble)
+    assert cluster.learner == "n3"
+    assert "learner-behind" in str(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])).trouble)
+    del cluster.troubles[PROMOTE]
+    effective(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])))
+    assert (list(cluster.ids), cluster.leader) == (["n3"], "n3")
+
+
+def test_who_was_taken_out_twice_is_back_after_both() -> None:
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    effective(cluster.run(cluster.membership.remove("f2", ["n2", "n3"])))
+    assert effective(cluster.run(cluster.membership.restore("f2"))) == {"members": ["n1", "n3"]}
+    assert effective(cluster.run(cluster.membership.restore("f1"))) == {"members": list(NAMES)}
+    assert cluster.run(cluster.membership.remove("f3", NAMES)).trouble == "no member would be left"
+
+
+def test_a_removal_of_unknown_outcome_is_seen_through() -> None:
+    """It could happen later, when nobody expects it."""
+    cluster = Members()
+    cluster.troubles[REMOVE] = [SILENCE] * 20
+    assert "timeout" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).trouble)
+    assert cluster.ids["n2"] == 2
+    del cluster.troubles[REMOVE]
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert cluster.ids["n2"] == 100
+
+
+def test_where_a_removal_was_refused_all_is_as_it_was() -> None:
+    cluster = Members()
+    cluster.troubles[REMOVE] = [Error("raft proposal dropped")] * 999
+    assert "proposal-dropped" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).trouble)
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert (cluster.ids["n2"], cluster.joined) == (2, [])
+
+
+def test_a_newcomer_that_has_to_catch_up() -> None:
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    cluster.troubles[PROMOTE] = [BEHIND] * 3
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert (cluster.ids["n2"], cluster.joined) == (100, [("n2", list(NAMES))])
+
+
+def test_a_machine_that_is_busy() -> None:
+    """Patience is for when nothing is done: a server's start alone may take longer."""
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    cluster.troubles[PROMOTE], cluster.starts_s = [BEHIND] * 3, PATIENCE_S + 1
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert cluster.joined == [("n2", list(NAMES))]
+
+
+def test_newcomers_that_always_end_are_given_up() -> None:
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    cluster.troubles["start"] = [ServerEnded("n2", "member count is unequal")] * 10_000
+    assert "not yet" in str(cluster.run(cluster.membership.restore("f1")).trouble)
+
+
+def test_a_newcomer_that_ends_joins_anew() -> None:
+    """Whom it asked had not heard of it yet."""
+    cluster = Members()
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    cluster.troubles["start"] = [ServerEnded("n2", "member count is unequal")] * 2
+    effective(cluster.run(cluster.membership.restore("f1")))
+    assert (cluster.ids["n2"], cluster.joined) == (102, [("n2", list(NAMES))] * 3)
+
+
+def test_handing_over() -> None:
+    cluster = Members()
+    assert effective(cluster.run(cluster.membership.transfer("n3"))) == {"leader": "n3", "term": 4}
+    assert cluster.run(cluster.membership.transfer("n3")).trouble == "n3 leads already"
+    effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
+    assert "n2 is not a member" in str(cluster.run(cluster.membership.transfer("n2")).trouble)
+
+
+def test_while_nobody_leads() -> None:
+    cluster = Members()
+    cluster.leader = None
+    for trying in (
+        cluster.membership.remove("f1", ["n2"]),
+        cluster.membership.transfer("n2"),
+        cluster.membership.verify_healed(),
+    ):
+        evidence = cluster.run(trying)
+        assert not evidence.effective
+        assert "nobody leads" in str(evidence.trouble)

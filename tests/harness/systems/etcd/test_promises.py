@@ -1,0 +1,121 @@
+"""etcd as a user runs it: valid where it promises something, and found out where it does not. In containers a single
+run has to do: what is tested here is etcd."""
+
+from __future__ import annotations
+
+import json
+import platform
+from collections.abc import Callable
+from pathlib import Path
+from shutil import which
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.nemesis.commands import load_kinds
+from raftstorm.harness.nemesis.some_variants import possible
+from tests.command import command
+from tests.end_to_end.conformance.checks import every_variant
+from tests.end_to_end.conformance.sites import NAMES, Site, on_one_local
+
+here = pytest.mark.skipif(
+    platform.system() != "Linux" or which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)"
+)
+
+ROOT = Path(__file__).parents[3]
+
+
+Run = Callable[..., tuple[int, dict[str, Any]]]
+
+
+@pytest.fixture
+def run(name: str, in_a_folder_of_its_own: None, capsys: pytest.CaptureFixture[str]) -> Run:
+    """The exit code, and the verdict."""
+
+    def do(*arguments: str, cluster: str = "local") -> tuple[int, dict[str, Any]]:
+        where = ["--system", "etcd", "--cluster", cluster, "--nodes", "3", "--rate", "120"]
+        code = command("run", *where, "--seed", "1", "--name", name, "--json", *arguments)
+        out, err = capsys.readouterr()
+        assert out, err
+        return code, json.loads(out.splitlines()[-1])
+
+    return do
+
+
+STORY = """
+[[fault]]
+at = 4.0
+for = 4.0
+kind = "partition"
+variant = "isolate-leader"
+
+[[fault]]
+at = 9.0
+for = 2.0
+kind = "kill"
+nodes = ["n2"]
+"""
+"""Faults that leave a majority, so that a busy machine has time for enough of everything."""
+
+CUT_OFF = """
+[[fault]]
+at = 2.0
+for = 4.0
+kind = "partition"
+variant = "isolate-one"
+"""
+
+CHANGES = {"membership": ("leader", "followers", "hand-over"), "replace": ("leader",)}
+
+
+@here
+def test_etcd_keeps_what_it_promises(tmp_path: Path, run: Run) -> None:
+    (tmp_path / "story.toml").write_text(STORY)
+    workloads = ["--workload", "register,follower-reads,append,rw-register,set,lock,leases,watch"]
+    few = ["--concurrency", "1n"]  # locks go round more quickly among few
+    code, verdict = run(*workloads, *few, "--schedule", "story.toml", "--time-limit", "16")
+    assert (code, verdict["verdict"]) == (0, "valid"), verdict["anomalies"] or verdict["checkers"]
+    assert all(fault["effective"] == fault["lifted"] > 0 for fault in verdict["faults"])
+
+
+@here
+def test_its_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> None:
+    """A follower that is cut off goes on answering them."""
+    (tmp_path / "story.toml").write_text(CUT_OFF)
+    reads = ["--read-mode", "stale", "--judge-reads", "linearizable", "--workload", "register"]
+    code, verdict = run(*reads, "--schedule", "story.toml", "--time-limit", "7")
+    assert (code, verdict["verdict"]) == (1, "invalid")
+    stale = [anomaly for anomaly in verdict["anomalies"] if anomaly["kind"] == "stale-read"]
+    assert stale
+    assert stale[0]["operations"]
+
+
+async def changes(site: Site) -> None:
+    for kind in possible(load_kinds(["membership", "replace"]), CHANGES).values():
+        await every_variant(kind)(site)
+
+
+@here
+def test_its_members_leave_and_come_back() -> None:
+    with on_one_local(system="etcd", names=NAMES[:3], frail_disks=False) as do:
+        do(changes)
+
+
+@here
+def test_a_lock_alone_is_no_mutual_exclusion(run: Run) -> None:
+    """Its holder's node is paused for longer than the lock lasts."""
+    story = str(ROOT / "docs/examples/held-by-two.toml")
+    code, verdict = run("--workload", "mutex", "--schedule", story, "--time-limit", "16")
+    assert (code, verdict["verdict"]) == (1, "invalid")
+    assert [anomaly["kind"] for anomaly in verdict["anomalies"]] == ["two-holders"]
+
+
+@pytest.mark.docker
+@pytest.mark.usefixtures("node_image")
+def test_in_containers(tmp_path: Path, run: Run) -> None:
+    (tmp_path / "story.toml").write_text('[[fault]]\nat = 2\nfor = 2\nkind = "partition"\nvariant = "isolate-leader"\n')
+    code, verdict = run("--schedule", "story.toml", "--time-limit", "8", cluster="docker")
+    assert (code, verdict["verdict"]) == (0, "valid"), verdict["anomalies"] or verdict["checkers"]
+    assert [(fault["kind"], fault["effective"], fault["lifted"]) for fault in verdict["faults"]] == [
+        ("partition", 1, 1)
+    ]

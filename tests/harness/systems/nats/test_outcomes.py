@@ -1,0 +1,127 @@
+"""What calls to NATS send, and what becomes of each answer, error and silence."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.harness.systems.nats.fake import CLOSE, KNOWN, SILENCE, Call, FakeNats, Reply, ask
+
+NOBODY = Reply({}, status="503")
+END = Reply({"Nats-Num-Pending": 0}, status="204 EOB")
+
+
+def no(number: int, words: str = "") -> dict[str, Any]:
+    return {"error": {"code": 400, "err_code": number, "description": words}}
+
+
+def stored(seq: int, value: Any) -> dict[str, Any]:
+    return {"message": {"subject": "log.s", "seq": seq, "data": b64encode(json.dumps(value).encode()).decode()}}
+
+
+def direct(seq: int, value: Any, pending: int | None = None) -> Reply:
+    more = {} if pending is None else {"Nats-Num-Pending": pending}
+    return Reply({"Nats-Sequence": seq, **more}, json.dumps(value).encode())
+
+
+PUBLISH: Call = lambda session: session.publish("s", 5, name="s-5")  # noqa: E731
+
+
+@pytest.mark.parametrize(
+    ("answer", "outcome"),
+    [
+        ({"stream": "raftstorm", "seq": 7}, Answer(value=5, log_index=7)),
+        ({"stream": "raftstorm", "seq": 7, "duplicate": True}, Answer(value=5, log_index=7)),
+        (NOBODY, (Definite, "no-responders")),
+        (no(10158), (Refused, "duplicate-under-way")),
+        (no(10054), (Definite, "message-too-large")),
+        (no(10023), (Indefinite, "insufficient-resources")),
+        (no(10077), (Indefinite, "store-failed")),
+        (no(99, "new words"), (Indefinite, "unknown-error: 99 new words")),
+        (b"{", (Indefinite, "malformed-answer")),
+        (SILENCE, (Indefinite, "timeout")),
+        (CLOSE, (Indefinite, "connection-broken")),
+    ],
+)
+def test_a_message_has_certainly_not_been_stored_only_if_the_server_knows(answer: Any, outcome: Any) -> None:
+    world = VirtualWorld()
+    nats = FakeNats(world, [answer])
+    assert ask(world, PUBLISH) == [outcome]
+    [request] = nats.requests
+    assert (request.subject, request.body) == ("log.s", b"5")
+    assert request.headers == "NATS/1.0\r\nNats-Msg-Id: s-5\r\n\r\n"
+
+
+@pytest.mark.parametrize(
+    ("stream", "outcome"),
+    [([SILENCE], (Definite, "no-hello")), ([CLOSE], (Definite, "connection-refused"))],
+    ids=["silent", "breaks"],
+)
+def test_while_the_stream_is_looked_for_nothing_has_been_sent(stream: list[Any], outcome: Any) -> None:
+    world = VirtualWorld()
+    nats = FakeNats(world, [], stream=stream)
+    assert ask(world, PUBLISH) == [outcome]
+    assert nats.requests == []
+
+
+def test_without_a_server_nothing_has_been_sent() -> None:
+    assert ask(VirtualWorld(), PUBLISH) == [(Definite, "connection-refused")]
+
+
+def test_the_stream_is_made_when_that_is_possible() -> None:
+    world = VirtualWorld()
+    FakeNats(world, [{"seq": 1}], stream=[NOBODY, no(10059), no(10008), no(10059), KNOWN])
+    assert ask(world, PUBLISH) == [Answer(value=5, log_index=1)]
+
+
+def test_an_answer_that_comes_late_is_not_the_next_ones() -> None:
+    world = VirtualWorld()
+    nats = FakeNats(world, [SILENCE, {"seq": 2}])
+    assert ask(world, PUBLISH, PUBLISH) == [(Indefinite, "timeout"), Answer(value=5, log_index=2)]
+    assert nats.greeted == 2
+
+
+@pytest.mark.parametrize(
+    ("mode", "asked", "answers"),
+    [
+        ("linearizable", [1, 4, 9], [stored(3, 1), stored(8, 2), no(10037)]),
+        ("stale", [1, 9], [[direct(3, 1, 1), direct(8, 2, 0), END], Reply({}, status="404 Message Not Found")]),
+        ("stale", [1, 4, 9], [direct(3, 1), direct(8, 2), Reply({}, status="404 Message Not Found")]),
+    ],
+    ids=["from the leader", "from a replica", "from an old replica"],
+)
+def test_a_stream_is_read_to_its_end(mode: str, asked: list[int], answers: list[Any]) -> None:
+    """`asked`: from which place on it is asked for more."""
+    world = VirtualWorld()
+    nats = FakeNats(world, answers)
+    assert ask(world, lambda session: session.published("s", mode=mode)) == [Answer(value=[1, 2], log_index=8)]
+    questions = [json.loads(request.body) for request in nats.requests]
+    assert [question["seq"] for question in questions] == asked
+    assert {question["next_by_subj"] for question in questions} == {"log.s"}
+
+
+CAS: Call = lambda session: session.cas("k", 1, 2)  # noqa: E731
+
+
+@pytest.mark.parametrize(
+    ("answers", "outcome"),
+    [
+        ([stored(4, 1), {"seq": 9}], Answer(value=2, log_index=9)),
+        ([stored(4, 3)], Answer(value=3, matched=False)),
+        ([stored(4, 1), no(10071, "wrong last sequence: 6")], (Refused, "conflict")),
+        ([SILENCE], (Definite, "no-hello")),
+        ([stored(4, 1), SILENCE], (Indefinite, "timeout")),
+    ],
+    ids=["matches", "does not", "somebody was quicker", "not even read", "unknown"],
+)
+def test_a_compare_and_set_depends_on_what_was_read(answers: list[Any], outcome: Any) -> None:
+    world = VirtualWorld()
+    nats = FakeNats(world, answers)
+    assert ask(world, CAS) == [outcome]
+    if len(nats.requests) == 2:
+        assert "Nats-Expected-Last-Subject-Sequence: 4\r\n" in nats.requests[1].headers

@@ -1,0 +1,101 @@
+"""Installing and looking at NATS; and a whole run where it is installed."""
+
+from __future__ import annotations
+
+import json
+import platform
+from pathlib import Path
+from shutil import which
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.cluster import Node
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.reading import build
+from raftstorm.harness.system import Held, Status
+from raftstorm.harness.systems.nats import SYNCED, SYSTEM
+from raftstorm.harness.systems.nats.system import configuration
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.harness.systems.nats.fake import SILENCE, FakeNats, Reply, node
+from tests.harness.whole_runs import run
+
+NODES = [Node(f"n{n}", "127.0.0.1", 32000 + n, f"10.0.0.{n}:7000", None) for n in (1, 2, 3)]  # type: ignore[arg-type]
+
+
+def test_servers_are_told_of_each_other_where_cuts_can_reach_them() -> None:
+    told = json.loads(configuration(NODES[1], NODES, None))
+    assert told["cluster"]["advertise"] == "10.0.0.2:7000"
+    assert told["cluster"]["routes"] == ["nats://10.0.0.1:7000", "nats://10.0.0.3:7000"]
+    assert "sync_interval" not in told["jetstream"]
+    assert json.loads(configuration(NODES[1], NODES, "always"))["jetstream"]["sync_interval"] == "always"
+
+
+def test_what_a_run_has_where_nothing_is_asked_for() -> None:
+    assert build({"system": "nats", "cluster": "local"}).workload == ("stream",)
+    assert build({"system": "nats", "workload": "register"}).workload == ("register",)
+    assert {SYSTEM.name, SYNCED.name} == {"nats", "nats-synced"}
+
+
+def test_a_stream_has_so_many_replicas_at_most() -> None:
+    with pytest.raises(BadInput, match="at most 5 replicas: give --nodes 5"):
+        VirtualWorld().run(SYSTEM.install([*NODES, *NODES], {}))
+
+
+STREAM = {"name": "raftstorm", "state": {"messages": 9, "first_seq": 1, "last_seq": 9}, "stream_raft_group": "S-R3"}
+GROUP = {"state": "FOLLOWER", "id": "a", "leader": "b", "term": 4, "committed": 12, "applied": 11}
+PEERS = {"peers": {"b": {"name": "n2"}, "c": {"name": "n3"}}}
+OLD = {**STREAM, "cluster": {"leader": "n1"}}
+OLD_HELD = {"the stream": Held(9, {"messages": 9, "first": 1, "last": 9})}
+HELD = {"the stream": Held(11, {"messages": 9, "first": 1, "last": 9})}
+
+
+def servers(*streams: dict[str, Any]) -> dict[str, Any]:
+    return {"server": {}, "data": {"account_details": [{"name": "CLIENTS", "stream_detail": list(streams)}]}}
+
+
+def groups(account: str, name: str) -> dict[str, Any]:
+    return {"server": {}, "data": {account: {name: {**GROUP, **PEERS}}}}
+
+
+@pytest.mark.parametrize(
+    ("answers", "status", "state"),
+    [
+        ([servers(STREAM), groups("CLIENTS", "S-R3")], (4, "follower", "n2", 12, 11), HELD),
+        ([servers(), groups("SYS", "_meta_")], (4, "follower", "n2", 12, 11), {}),
+        ([servers(STREAM), {"server": {}}], None, {}),
+        ([servers(OLD), Reply({}, status="503")], (0, "leader", "n1", 9, 9), OLD_HELD),
+        ([servers(), Reply({}, status="503")], (0, "follower", None, 0, 0), {}),
+        ([servers(STREAM), SILENCE], None, None),
+    ],
+    ids=[
+        "of the stream",
+        "of all servers",
+        "not yet in the group",
+        "of an old server",
+        "of an old server, without a leader",
+        "silent",
+    ],
+)
+def test_what_a_node_says_of_itself(answers: list[Any], status: Any, state: Any) -> None:
+    def told(asked: Any) -> Any:
+        world = VirtualWorld()
+        FakeNats(world, list(answers))
+        return world.run(asked(world, node(), timeout_s=1.0))
+
+    found: Status | None = told(SYSTEM.status)
+    assert (found and (found.term, found.role, found.leader, found.commit, found.applied)) == status
+    assert told(SYSTEM.state) == state
+
+
+@pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
+@pytest.mark.skipif(which("nats-server") is None, reason="nats-server (Debian's package) is not installed")
+def test_nats_installed_here(tmp_path: Path) -> None:
+    story = '[[fault]]\nat = 3\nfor = 1\nkind = "pause"\nnodes = ["n2"]\n'
+    (tmp_path / "story.toml").write_text(story)
+    command = ["run", "--system", "nats", "--cluster", "local", "--nodes", "3", "--seed", "1", "--json"]
+    code, out, err = run(tmp_path, *command, "--schedule", "story.toml", "--time-limit", "7", "--rate", "60")
+    assert code == 0, (out, err)
+    verdict = json.loads(out.splitlines()[-1])
+    assert verdict["operations"]["ok"] > 50
+    assert [checker["checker"] for checker in verdict["checkers"]][:2] == ["stream: exactly-once", "stream: one-order"]

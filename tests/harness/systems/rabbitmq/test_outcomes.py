@@ -1,0 +1,108 @@
+"""What calls to RabbitMQ send, and what becomes of each answer, error and silence."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.system import Definite, Indefinite
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.command import command
+
+pytest.importorskip("pamqp")
+
+from pamqp.commands import Basic, Channel, Connection, Queue
+from pamqp.header import ContentHeader
+
+from tests.harness.systems.rabbitmq.fake import CLOSE, SILENCE, Call, FakeRabbit, ask, count, element
+
+PUT: Call = lambda session: session.enqueue("q", 5)  # noqa: E731
+TAKE: Call = lambda session: session.dequeue("q")  # noqa: E731
+DRAIN: Call = lambda session: session.drain("q")  # noqa: E731
+
+ACK, EMPTY = [Basic.Ack(1)], [Basic.GetEmpty()]
+
+
+@pytest.mark.parametrize(
+    ("answer", "outcome"),
+    [
+        (ACK, 5),
+        (
+            [Basic.Return(312, "NO_ROUTE", "", "q"), ContentHeader(body_size=0), Basic.Ack(1)],
+            (Definite, "no-such-queue"),
+        ),
+        ([Basic.Nack(1)], (Definite, "no-leader")),
+        ([Channel.Close(404, "NOT_FOUND", 0, 0)], (Indefinite, "not-found")),
+        ([Connection.Close(320, "shutdown", 0, 0)], (Indefinite, "connection-forced")),
+        ([Connection.Close(541, "INTERNAL_ERROR", 0, 0)], (Indefinite, "internal-error")),
+        ([Basic.GetEmpty()], (Indefinite, "malformed-answer")),
+        (SILENCE, (Indefinite, "timeout")),
+        (CLOSE, (Indefinite, "connection-broken")),
+    ],
+)
+def test_an_element_is_certainly_not_in_the_queue_only_if_nobody_was_asked_to_store_it(
+    answer: Any, outcome: Any
+) -> None:
+    world = VirtualWorld()
+    rabbit = FakeRabbit(world, [answer])
+    assert ask(world, PUT) == [outcome]
+    declare, publish, _, body = rabbit.heard
+    assert declare.arguments == {"x-queue-type": "quorum", "x-quorum-initial-group-size": 3}
+    assert (publish.routing_key, publish.mandatory, body.value) == ("q", True, b"5")
+
+
+@pytest.mark.parametrize("answer", [SILENCE, CLOSE, [Connection.Close(541, "INTERNAL_ERROR", 0, 0)]])
+def test_while_the_queue_is_made_nothing_has_been_sent(answer: Any) -> None:
+    world = VirtualWorld()
+    FakeRabbit(world, [], declared=answer)
+    [(kind, _)] = ask(world, PUT)
+    assert kind is Definite
+
+
+def test_without_a_server_nothing_has_been_sent() -> None:
+    assert ask(VirtualWorld(), PUT, TAKE) == [(Definite, "connection-refused")] * 2
+
+
+def test_what_was_received_is_acknowledged() -> None:
+    world = VirtualWorld()
+    rabbit = FakeRabbit(world, [element(1, 7), EMPTY])
+    assert ask(world, TAKE, TAKE) == [7, None]
+    assert [frame.delivery_tag for frame in rabbit.heard if isinstance(frame, Basic.Ack)] == [1]
+
+
+@pytest.mark.parametrize("answer", [SILENCE, CLOSE, [*element(1, 7)[:2], Channel.Close(404, "NOT_FOUND", 0, 0)]])
+def test_what_was_not_received_stays_in_the_queue(answer: Any) -> None:
+    world = VirtualWorld()
+    rabbit = FakeRabbit(world, [answer, element(1, 7)])
+    (kind, _), value = ask(world, TAKE, TAKE)
+    assert (kind, value, rabbit.connected) == (Definite, 7, 2)
+
+
+def test_a_drain_waits_for_what_others_have_not_acknowledged() -> None:
+    """First the queue's leader does not answer, then somebody else has an element, which comes back."""
+    world = VirtualWorld()
+    looks = [EMPTY, count(0, 0), EMPTY, count(0, 3), element(3, 8), EMPTY, count(0, 3)]
+    rabbit = FakeRabbit(world, [ACK, element(1, 7), element(2, None), *looks])
+    assert ask(world, DRAIN) == [[7, 8]]
+    assert isinstance(rabbit.heard[-1], Basic.Ack)
+    assert (rabbit.heard[-1].delivery_tag, rabbit.heard[-1].multiple) == (3, True)
+    assert sum(isinstance(frame, Queue.Declare) for frame in rabbit.heard) == 4
+
+
+def test_a_drain_that_does_not_end_takes_nothing() -> None:
+    world = VirtualWorld()
+    rabbit = FakeRabbit(world, [ACK, element(1, None), *[EMPTY, count(0, 2)] * 100])
+    assert ask(world, DRAIN) == [(Definite, "timeout")]
+    assert not any(isinstance(frame, Basic.Ack) for frame in rabbit.heard)
+
+
+def test_without_the_extra(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setitem(sys.modules, "pamqp", None)
+    for name in [name for name in sys.modules if name.startswith("raftstorm.harness.systems.rabbitmq")]:
+        monkeypatch.delitem(sys.modules, name)
+    assert command("run", "--system", "rabbitmq") == 3
+    assert capsys.readouterr().err == (
+        "raftstorm: --system rabbitmq takes pamqp, which is not installed: pip install pamqp.\n"
+    )

@@ -1,0 +1,162 @@
+"""Start and stop of one process: exit codes, and one clear line for each reason."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import signal
+import socket
+from pathlib import Path
+
+import pytest
+
+from raftstorm.node_image.runtime.config import BadConfig, read_config
+from raftstorm.node_image.runtime.server import (
+    EXIT_CANNOT_LISTEN,
+    EXIT_CONFIG,
+    EXIT_CORRUPT,
+    EXIT_DISK,
+    EXIT_MISTAKE,
+    stop_on_mistakes,
+)
+from tests.node_image.runtime.cluster import NodeProcess, one_node, until
+
+FIRST_SEGMENT = "wal-0000000001"
+
+
+def last_line(node: NodeProcess) -> str:
+    return node.log.read_text().splitlines()[-1]
+
+
+def test_sigterm_is_an_orderly_end(tmp_path: Path) -> None:
+    with one_node(tmp_path) as alone:
+        node = alone.leader()
+        written = node.ask("write", key="k", value=1)
+        assert node.stop(signal.SIGTERM) == 0
+        assert [node.trace_lines()[position]["event"] for position in (0, -1)] == ["start", "stop"]
+        node.start()
+        alone.leader()
+        assert node.ask("read", key="k")["value"] == 1
+        assert [line["event"] for line in node.trace_lines()].count("start") == 2
+        assert written["index"] > 0
+
+
+def test_a_mistake_of_its_own_stops_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    codes: list[int] = []
+    monkeypatch.setattr(os, "_exit", codes.append)
+
+    async def broken() -> None:
+        stop_on_mistakes()
+        asyncio.get_running_loop().call_soon([].pop)
+        await asyncio.sleep(0)
+
+    asyncio.run(broken())
+    assert codes == [EXIT_MISTAKE]
+
+
+def test_kill_9_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
+    with one_node(tmp_path) as alone:
+        for value in range(3):
+            node = alone.leader()
+            assert node.ask("write", key="k", value=value)["ok"]
+            node.stop(signal.SIGKILL)
+            node.start()
+        assert alone.leader().ask("read", key="k")["value"] == 2
+
+
+@pytest.mark.parametrize("stored", ["wal-", "snapshot"])
+@pytest.mark.parametrize("ends", [False, True], ids=["a flipped bit", "an end too soon"])
+def test_damage_to_the_log_or_the_snapshot(tmp_path: Path, stored: str, ends: bool) -> None:
+    """It is told with the file, and the first byte that cannot be believed."""
+    with one_node(tmp_path, segment_bytes=1000, snapshot_every_entries=50) as alone:
+        node = alone.leader()
+        for value in range(80):
+            assert node.ask("write", key="k", value=value)["ok"]
+        until(lambda: not (node.data / FIRST_SEGMENT).exists(), "a snapshot has taken the oldest segment's place")
+        node.stop(signal.SIGKILL)
+        damaged = min(node.data.glob(f"{stored}*"))
+        content = damaged.read_bytes()
+        middle = len(content) // 2
+        damaged.write_bytes(content[:middle] + (b"" if ends else bytes([content[middle] ^ 16]) + content[middle + 1 :]))
+        node.start()
+        assert node.wait() == EXIT_CORRUPT
+        told = re.search(rf"{damaged} is damaged at byte (\d+): ", last_line(node))
+        assert told is not None
+        assert int(told[1]) <= middle
+
+
+def test_a_torn_end_of_the_log_is_cut_and_told(tmp_path: Path) -> None:
+    with one_node(tmp_path) as alone:
+        node = alone.leader()
+        assert node.ask("write", key="k", value=1)["ok"]
+        node.stop(signal.SIGKILL)
+        segment = node.data / FIRST_SEGMENT
+        whole = segment.stat().st_size
+        segment.write_bytes(segment.read_bytes() + b"\xa7\x5c\x03\0")
+        node.start()
+        assert alone.leader().ask("read", key="k")["value"] == 1
+        assert f"the torn end of {FIRST_SEGMENT} is cut off at byte {whole}" in node.log.read_text()
+
+
+def test_a_full_disk(tmp_path: Path) -> None:
+    """Writes to /dev/full fail as on a full disk."""
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / FIRST_SEGMENT).symlink_to("/dev/full")
+    with one_node(tmp_path) as alone:
+        [node] = alone.all
+        assert node.wait() == EXIT_DISK
+        assert "No space left on device" in last_line(node)
+
+
+def test_a_port_that_is_taken(tmp_path: Path) -> None:
+    with one_node(tmp_path) as alone:
+        [node] = alone.all
+        alone.leader()
+        node.stop()
+        with socket.create_server((node.host, node.port)):
+            node.start()
+            assert node.wait() == EXIT_CANNOT_LISTEN
+        assert f"cannot listen on {node.host}:{node.port}" in last_line(node)
+
+
+GOOD = {
+    "node": "n1",
+    "members": {"n1": "127.0.0.1:1"},
+    "peer": "127.0.0.1:1",
+    "client": "127.0.0.1:2",
+    "data": "/nowhere",
+}
+
+
+@pytest.mark.parametrize(
+    ("configuration", "reason"),
+    [
+        ("{", "is not JSON"),
+        ("[]", "must be one JSON object"),
+        (json.dumps({**GOOD, "node": "n2"}), "node 'n2' is not one of the members"),
+        (json.dumps({key: value for key, value in GOOD.items() if key != "data"}), "lacks data"),
+        (json.dumps({**GOOD, "peer": "7000"}), "'7000' is not an address of the form host:port"),
+        (json.dumps({**GOOD, "bug": "no-such-bug"}), "there is no bug no-such-bug"),
+        (json.dumps({**GOOD, "members": []}), "members must be an object"),
+        (json.dumps({**GOOD, "speed": 9}), "speed"),
+        (json.dumps({**GOOD, "heartbeat_interval_s": 7}), "heartbeat_interval_s must be positive"),
+        (json.dumps({**GOOD, "heartbeat_interval_s": "0.1"}), "cannot work"),
+    ],
+)
+def test_configurations_that_cannot_work(tmp_path: Path, configuration: str, reason: str) -> None:
+    (tmp_path / "n1.json").write_text(configuration)
+    with pytest.raises(BadConfig, match=reason) as caught:
+        read_config(tmp_path / "n1.json")
+    assert "\n" not in str(caught.value)
+
+
+def test_a_configuration_that_is_not_there(tmp_path: Path) -> None:
+    with one_node(tmp_path) as alone:
+        [node] = alone.all
+        node.stop(signal.SIGKILL)
+        (tmp_path / "n1.json").unlink()
+        node.start()
+        assert node.wait() == EXIT_CONFIG
+        assert "n1.json: No such file or directory" in last_line(node)
