@@ -52,9 +52,9 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     """What was done: read, write, cas, txn, ...; for the nemesis the kind of fault."""
     key: str | None = None
     value: Any
-    """What the operation is about (docs/history-format.md has the full list). write: the value; cas: [expected, new];
-    read: null when invoked, the value seen when ok. An ok cas with the value [expected, new] matched; one that did not
-    match is ok too, with `actual` holding the value that it saw."""
+    """What the operation is about (docs/reference/history-format.md has the full list). write: the value; cas:
+    [expected, new]; read: null when invoked, the value seen when ok. An ok cas with the value [expected, new] matched;
+    one that did not match is ok too, with `actual` holding the value that it saw."""
     actual: Any = msgspec.UNSET
     """ok cas that did not match: the value that it saw instead (may be null). Left out when it matched."""
     node: str | None = None
@@ -71,4 +71,4 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     fault: str | None = None
     """Nemesis: the id that pairs a fault's begin with its end ("f1", "f2", ...)."""
     evidence: Any = None
-    """Nemesis completions: the proof, read from what was hit (see docs/faults.md)."""
+    """Nemesis completions: the proof, read from what was hit (see docs/reference/faults.md)."""

@@ -65,8 +65,8 @@ class Model:
     about: str
     """A short description for lists."""
     functions: Collection[str]
-    """The `f` of its operations (docs/history-format.md, Operations). The checker validates their values: it raises
-    NotOfModel (checkers/checker.py) for an invalid one."""
+    """The `f` of its operations (docs/reference/history-format.md, Operations). The checker validates their values: it
+    raises NotOfModel (checkers/checker.py) for an invalid one."""
     checker: Callable[[Any], Checker]
     """The checker for an object that holds this value at first."""
     initial: Any = None

@@ -29,8 +29,8 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
     f: str
     key: str | None
     value: Any
-    """What the operation was about, as far as is known: an ok operation's answer (docs/history-format.md, operations),
-    or its input if the answer has no value; otherwise its input. A read that is not ok has None."""
+    """What the operation was about, as far as is known: an ok operation's answer (docs/reference/history-format.md,
+    operations), or its input if the answer has no value; otherwise its input. A read that is not ok has None."""
     outcome: EventType
     invoked: int
     returned: int

@@ -1,6 +1,6 @@
 """The catalogue of deliberate bugs: mistakes that people really make, each behind one named switch, to measure whether
-the harness finds them. None is on by default; a node is started with at most one (`--bug NAME`). docs/bugs.md tells
-each in words, `node_image.variants` how a node gets one.
+the harness finds them. None is on by default; a node is started with at most one (`--bug NAME`). docs/internals/bugs.md
+tells each in words, `node_image.variants` how a node gets one.
 
 The harness runs this file by itself, so it imports nothing of the node.
 """

@@ -13,7 +13,8 @@
 
 A value, an element or a step is JSON, or else taken as a string. The answer is printed as one JSON line. Exit codes: 0
 ok (also a cas that did not match), 1 the node refused, 2 it is not known what became of it, 3 the node could not be
-reached. Nothing is ever sent twice. Only the standard library and docs/client-protocol.md are needed to follow it.
+reached. Nothing is ever sent twice. Only the standard library and docs/reference/client-protocol.md are needed to
+follow it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The pytest plugin: `def test_failover(raftstorm_cluster): ...` gets a running cluster under load (docs/testing.md).
+"""The pytest plugin: `def test_failover(raftstorm_cluster): ...` gets a running cluster under load
+(docs/guides/testing.md).
 
 Every project that has raftstorm installed loads it, so it imports next to nothing.
 """

@@ -1,5 +1,5 @@
 """A cluster for a test: a session of `raftstorm run` in a process of its own, steered through its door
-(docs/door-protocol.md).
+(docs/reference/control-protocol.md).
 
 Nothing else of raftstorm is imported into the process of somebody's tests: a project may have a `results` of its own.
 """
@@ -89,8 +89,8 @@ class Cluster:
         self._said.close()
 
     def do(self, *words: object) -> dict[str, Any]:
-        """What `raftstorm do` does with these words; the answer is that of docs/door-protocol.md. Lists are groups of
-        nodes. Raises SessionOver."""
+        """What `raftstorm do` does with these words; the answer is that of docs/reference/control-protocol.md. Lists
+        are groups of nodes. Raises SessionOver."""
         __tracebackhide__ = True
         request = json.dumps({"id": 1, "do": [*_said(words)]})
         try:
@@ -137,7 +137,7 @@ class Cluster:
     note = partialmethod(do, "note")
 
     def status(self) -> dict[str, Any]:
-        """Nodes, faults in force, and what clients feel: the `status` of docs/door-protocol.md."""
+        """Nodes, faults in force, and what clients feel: the `status` of docs/reference/control-protocol.md."""
         status: dict[str, Any] | None = self.do("status")["status"]
         if status is None:
             raise SessionOver(f"The session {self.folder.name} is not in its main phase.")

@@ -1,10 +1,10 @@
 """The store: one folder for each run, with everything that a reviewer needs.
 
     run.json       the whole experiment: options, seed, versions, nodes, phases; `format` is that of the whole folder
-    schedule.toml  the timeline of a run that was given one (docs/schedules.md)
-    history.jsonl  every event, appended as it happened (docs/history-format.md)
+    schedule.toml  the timeline of a run that was given one (docs/guides/schedules.md)
+    history.jsonl  every event, appended as it happened (docs/reference/history-format.md)
     status.jsonl   what the monitor saw of each node: term, role, leader, indexes, clock offset
-    messages.jsonl messages between the nodes, if somebody recorded them (docs/messages-format.md)
+    messages.jsonl messages between the nodes, if somebody recorded them (docs/reference/messages-format.md)
     nodes/NAME/    each node's logs and trace.jsonl
     verdict.json   the checkers' results: the object that --json prints
     report.html    the same for people; junit.xml for CI systems; harness.log for harness troubles

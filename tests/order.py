@@ -19,45 +19,45 @@ from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
 WAITING: Final = (
-    "cluster/hosts/test_hosts.py",
-    "harness/etcd_system/test_promises.py",
-    "conformance/test_places.py",
-    "left_behind/test_killed.py",
-    "harness/test_runs_on_hosts.py",
-    "nemesis/test_packets_on_docker.py",
-    "cluster/test_own_engine.py",
-    "nemesis/test_disks_on_nodes.py",
-    "harness/test_runs_on_docker.py",
-    "test_pytest_plugin.py",
-    "nemesis/test_on_docker.py",
-    "conformance/test_runs_on_local.py",
-    "harness/test_example_pysyncobj.py",
-    "left_behind/test_broken.py",
-    "harness/test_own_server.py",
-    "cluster/test_docker.py",
-    "cluster/test_podman.py",
-    "live/test_by_hand.py",
-    "serve/test_in_browser.py",
-    "control/test_ssh.py",
-    "harness/nats_system/test_system.py",
-    "nemesis/test_shell_fault.py",
-    "harness/etcd_system/test_on_local.py",
-    "live/test_terminal.py",
-    "cluster/hosts/test_command.py",
+    "tests/harness/cluster/hosts/test_hosts.py",
+    "tests/harness/systems/etcd/test_promises.py",
+    "tests/end_to_end/conformance/test_places.py",
+    "tests/end_to_end/cleanup/test_killed.py",
+    "tests/harness/test_runs_on_hosts.py",
+    "tests/harness/nemesis/test_packets_on_docker.py",
+    "tests/harness/cluster/test_own_engine.py",
+    "tests/harness/nemesis/test_disks_on_nodes.py",
+    "tests/harness/test_runs_on_docker.py",
+    "tests/test_pytest_plugin.py",
+    "tests/harness/nemesis/test_on_docker.py",
+    "tests/end_to_end/conformance/test_runs_on_local.py",
+    "tests/harness/test_example_pysyncobj.py",
+    "tests/end_to_end/cleanup/test_broken.py",
+    "tests/harness/test_own_server.py",
+    "tests/harness/cluster/test_docker.py",
+    "tests/harness/cluster/test_podman.py",
+    "tests/harness/live/test_by_hand.py",
+    "tests/harness/serve/test_in_browser.py",
+    "tests/harness/control/test_ssh.py",
+    "tests/harness/systems/nats/test_system.py",
+    "tests/harness/nemesis/test_shell_fault.py",
+    "tests/harness/systems/etcd/test_on_local.py",
+    "tests/harness/live/test_terminal.py",
+    "tests/harness/cluster/hosts/test_command.py",
 )
 """Files with real nodes, the longest first. `pytest --durations=60` shows who belongs here, and who below."""
 
 COMPUTING: Final = (
-    "nightly/test_dask.py",
-    "simulation/test_simulate.py",
-    "live/virtual/test_session.py",
-    "nightly/test_nightly_command.py",
-    "node/raft/test_safety.py",
-    "nightly/test_pairs.py",
-    "live/virtual/test_travel.py",
-    "test_wheel.py",
-    "simulation/test_changed_node.py",
-    "live/test_early_judge.py",
+    "tests/harness/nightly/test_dask.py",
+    "tests/harness/simulation/test_simulate.py",
+    "tests/harness/live/virtual/test_session.py",
+    "tests/harness/nightly/test_nightly_command.py",
+    "tests/node_image/raft/test_safety.py",
+    "tests/harness/nightly/test_pairs.py",
+    "tests/harness/live/virtual/test_travel.py",
+    "tests/test_wheel.py",
+    "tests/harness/simulation/test_changed_node.py",
+    "tests/harness/live/test_early_judge.py",
 )
 """Those that compute for long, the longest first."""
 
@@ -68,8 +68,8 @@ PATIENCE: Final = 10
 
 def arrange(items: list[pytest.Item]) -> None:
     """What waits, then all other files, those with the most tests last, and at the end what computes for long."""
-    ranks = {f"tests/{name}": (0, rank) for rank, name in enumerate(WAITING)}
-    ranks |= {f"tests/{name}": (2, -rank) for rank, name in enumerate(COMPUTING)}
+    ranks = {name: (0, rank) for rank, name in enumerate(WAITING)}
+    ranks |= {name: (2, -rank) for rank, name in enumerate(COMPUTING)}
     sizes = Counter(file_of(item.nodeid) for item in items)
     items.sort(key=lambda item: ranks.get(file := file_of(item.nodeid), (1, sizes[file])))
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-DOCS = Path(__file__).parents[1] / "docs"
+from tests.paths import manual_page
 
 
 def install_from(page: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The page's first block of Python becomes the module that its first block of TOML names."""
-    text = (DOCS / page).read_text("utf-8")
+    text = (manual_page(page)).read_text("utf-8")
     code, points = (re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)[0] for language in ("python", "toml"))
     ((group, names),) = tomllib.loads(points)["project"]["entry-points"].items()
     ((name, where),) = names.items()

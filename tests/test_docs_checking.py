@@ -1,4 +1,4 @@
-"""docs/checking.md: its files, commands and outputs are as the page shows them.
+"""docs/guides/checking.md: its files, commands and outputs are as the page shows them.
 
 RAFTSTORM_WRITE_DOCS=1 .venv/bin/pytest tests/test_docs_checking.py     writes the outputs and the models anew
 """
@@ -17,9 +17,9 @@ import pytest
 from raftstorm.checkers.formats import READERS
 from raftstorm.checkers.library import MODELS
 from raftstorm.harness.cli import main
+from tests.paths import ROOT, manual_page
 
-ROOT = Path(__file__).parents[1]
-PAGE = ROOT / "docs" / "checking.md"
+PAGE = manual_page("checking.md")
 BLOCK = re.compile(
     r"^```(?P<kind>\w+) (?P<what>file|exit|quiet)=(?P<name>\S+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
 )

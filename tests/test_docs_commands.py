@@ -11,9 +11,9 @@ import click
 import pytest
 
 from raftstorm.harness.cli.app import cli
+from tests.paths import ROOT, manual_page
 
-ROOT = Path(__file__).parent.parent
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FENCED = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SHOWN = re.compile(r"^(?:\$ |.*&& )?raftstorm (.*?)(?:  .*)?$", re.MULTILINE)
 """A command in a block. Two spaces separate it from a remark."""
@@ -82,7 +82,7 @@ def test_the_first_run_that_is_shown_prints_this(tmp_path: Path) -> None:
     ],
 )
 def test_programs_run(page: str, before: str, prints: str, tmp_path: Path) -> None:
-    [program] = [block for kind, block in FENCED.findall((ROOT / "docs" / page).read_text("utf-8")) if kind == "python"]
+    [program] = [block for kind, block in FENCED.findall((manual_page(page)).read_text("utf-8")) if kind == "python"]
     latest = tmp_path / "results" / "runs" / "latest"
     latest.mkdir(parents=True)
     (latest / "history.jsonl").write_bytes(HISTORY.read_bytes())

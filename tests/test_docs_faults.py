@@ -1,10 +1,10 @@
-"""The tables of faults: docs/faults.md names every variant and no other, docs/schedules.md every key of a fault."""
+"""The tables of faults: docs/reference/faults.md names every variant and no other, docs/guides/schedules.md every key
+of a fault."""
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
-from pathlib import Path
 
 import pytest
 
@@ -12,8 +12,8 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import FaultKind, View
 from raftstorm.harness.nemesis.targets import WEIGHTS
+from tests.paths import manual_page
 
-DOCS = Path(__file__).parents[1] / "docs"
 KINDS = plugins.names("fault")
 VIEW = View(("n1", "n2", "n3"), "n1")
 STANDS_FOR = {"TARGET": tuple(WEIGHTS), "PLACE": ("everywhere", "node", "link", "groups")}
@@ -21,7 +21,7 @@ STANDS_FOR = {"TARGET": tuple(WEIGHTS), "PLACE": ("everywhere", "node", "link", 
 
 def rows(page: str, header: str) -> dict[str, str]:
     """Kind -> the second cells of its rows. A row without a kind belongs to the one above."""
-    table = (DOCS / page).read_text().split(f"| {header} |", 1)[1].split("\n\n", 1)[0]
+    table = (manual_page(page)).read_text().split(f"| {header} |", 1)[1].split("\n\n", 1)[0]
     cells: dict[str, str] = defaultdict(str)
     kinds: list[str] = []
     for row in table.splitlines()[2:]:

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
 from tests.order import COMPUTING, WAITING, FromBothEnds, arrange
-
-HERE = Path(__file__).parent
+from tests.paths import ROOT
 
 
 def test_the_long_files_are_there() -> None:
-    assert [name for name in WAITING + COMPUTING if not (HERE / name).exists()] == []
+    assert [name for name in WAITING + COMPUTING if not (ROOT / name).exists()] == []
 
 
 def test_arrange() -> None:
     files = [*WAITING[:2], "small.py", "large.py", "large.py", *COMPUTING[1::-1]]
-    wanted = [f"tests/{file}::{number}" for number, file in enumerate(files)]
+    wanted = [f"{file}::{number}" for number, file in enumerate(files)]
     items: list[Any] = [SimpleNamespace(nodeid=nodeid) for nodeid in (*wanted[3:], *wanted[2::-1])]
     arrange(items)
     assert [item.nodeid for item in items] == wanted

@@ -1,4 +1,4 @@
-"""The pytest plugin, in projects of others: docs/testing.md's own, with tests added whose outcome is known."""
+"""The pytest plugin, in projects of others: docs/guides/testing.md's own, with tests added whose outcome is known."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-PAGE = Path(__file__).parents[1] / "docs" / "testing.md"
+from tests.paths import manual_page
+
+PAGE = manual_page("testing.md")
 DEADLINE_S = 60.0
 
 OTHERS = """

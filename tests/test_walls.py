@@ -1,6 +1,6 @@
-"""The two walls, and the one way in which imports go (docs/architecture.md). What is checked is the source, not what
-happens to be loaded: an import inside a function counts. One that only type checkers see counts where modules must not
-import each other."""
+"""The two walls, and the one way in which imports go (docs/internals/architecture.md). What is checked is the source,
+not what happens to be loaded: an import inside a function counts. One that only type checkers see counts where modules
+must not import each other."""
 
 from __future__ import annotations
 

@@ -17,8 +17,8 @@ from raftstorm.harness.cli.hunt import STORES
 from raftstorm.harness.exploring import book as explorations
 from raftstorm.harness.nightly import book as nights
 from raftstorm.results.store import DEFAULT_ROOT
+from tests.paths import ROOT
 
-ROOT = Path(__file__).resolve().parent.parent
 FAULT = ROOT / "tests" / "released" / "version_0_1_0" / "fault_plug_in.py"
 ROOMS = ("checkers", "harness", "node_image", "results", "workloads")
 

@@ -28,7 +28,7 @@ MOST: Final = 2**62
 """Larger numbers are not valid as processes or times."""
 READ_OF_NIL: Final = "read-of-nil: it says nothing"
 READ_MODES: Final = frozenset(("linearizable", "lease", "sequential", "stale"))
-"""The possible modes of a read (docs/history-format.md, `read`). Foreign maps may have anything there."""
+"""The possible modes of a read (docs/reference/history-format.md, `read`). Foreign maps may have anything there."""
 TYPES: Final = {str(type_): type_ for type_ in EventType}
 
 

@@ -7,8 +7,8 @@
 | reentrant-mutex | the process that acquired it | yes, and released as often | ignored |
 | fenced-mutex | who shows its token; without one, the process that acquired it | no | grow with every acquire |
 
-The owner is the process (docs/history-format.md): after an unknown outcome a client goes on under another number, and
-a lock that the old number may hold stays with it, as it would for a client that died.
+The owner is the process (docs/reference/history-format.md): after an unknown outcome a client goes on under another
+number, and a lock that the old number may hold stays with it, as it would for a client that died.
 
 A fenced mutex whose acquire has no answer has some token above all before. Its state then tells only the least that
 the token can be; tokens are whole numbers, so that is the last one plus one. A later token has to be above, and a

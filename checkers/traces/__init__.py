@@ -1,6 +1,6 @@
 """Safety inside the nodes, judged from their traces: problems that clients may never have had the luck to see.
 
-Everything here follows from what every node writes about itself (docs/trace-format.md):
+Everything here follows from what every node writes about itself (docs/reference/trace-format.md):
 
     elections.py   at most one leader in a term; a term never goes back, and has one vote of each node
     leaders.py     a leader's log does not get shorter, and is as long as what earlier terms have committed

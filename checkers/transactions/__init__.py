@@ -14,7 +14,7 @@ themselves, no order explains the history, and what the circle is made of says w
 7. explain.py, findings.py, words.py   anomalies in words
 8. checker.py    all together
 
-docs/transactions.md explains the anomalies to people.
+docs/reference/transactions.md explains the anomalies to people.
 """
 
 from raftstorm.checkers.transactions.checker import ListAppend, RwRegister

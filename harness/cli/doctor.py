@@ -265,7 +265,7 @@ def _published(client: docker.DockerClient) -> Row:
     try:
         host = tried(client, tag, _labels("raftstorm-doctor"))
     except CannotRun as error:
-        hint = "run raftstorm on the engine's machine, or on one that can reach it (raftstorm docs places)"
+        hint = "run raftstorm on the engine's machine, or on one that can reach it (raftstorm docs backends)"
         return Row(item=item, ok=False, found=str(error), hint=hint)
     return Row(item=item, ok=True, found=f"a container was reached at {host}")
 

@@ -34,10 +34,11 @@ def docs(page: str | None, debug: bool) -> None:
 def _pages() -> dict[str, Path]:
     """Name of the page -> its file. Raises CannotRun."""
     checkout = Path(__file__).resolve().parents[2] / "docs"
-    if (checkout / "architecture.md").is_file():
-        found = list(checkout.glob("*.md"))
+    if (checkout / "internals" / "architecture.md").is_file():
+        found = list(checkout.rglob("*.md"))
     else:
-        found = [Path(str(file.locate())) for file in files("raftstorm") or () if file.match(f"{SHARED}/*.md")]
+        installed = (file for file in files("raftstorm") or () if SHARED in str(file) and file.suffix == ".md")
+        found = [Path(str(file.locate())) for file in installed]
     if not found:
         raise CannotRun("This installation does not include the manual.")
     return {path.stem: path for path in sorted(found)}

@@ -4,7 +4,7 @@
     steering.py  does it, in any world, and answers with the evidence
     effects.py   what clients feel, second by second
     wording.py   what happened, in a sentence
-    door.py      the Unix socket in the run's folder: words in, answers and events out (docs/live.md)
+    door.py      the Unix socket in the run's folder: words in, answers and events out (docs/guides/live.md)
     visitor.py   who speaks through the door from another process
     watcher.py   looks for contradictions meanwhile; early_judge.py is the process that does
     session.py   such a run as a process of its own, for `raftstorm live`

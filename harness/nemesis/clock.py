@@ -5,7 +5,8 @@ A variant is a shape and a target: `jump-back-leader`, `strobe-all`. Shapes:
 - jump-forward, jump-back: one jump, which is reversed at the end.
 - strobe: there and back again, several times a second. This is the worst for a system that trusts the wall clock:
   whenever something else goes wrong, a jump back is near.
-- drift: the clock runs fast or slow, in steps of at most 2 ms (a rate is not possible: see docs/how-faults-work.md).
+- drift: the clock runs fast or slow, in steps of at most 2 ms (a rate is not possible: see
+  docs/internals/how-faults-work.md).
 
 Magnitudes go from milliseconds to minutes, evenly on a logarithmic scale; most are larger than an election timeout.
 """

@@ -1,7 +1,8 @@
 """Drift: monotonic clocks of the nodes that run fast or slow, from the beginning of a run to its end.
 
 A server process starts under libfaketime with a rate (harness/shell/server.py) that it keeps as long as it lives, and
-so does the next one on that node. docs/how-faults-work.md explains why the rate cannot change while a process runs.
+so does the next one on that node. docs/internals/how-faults-work.md explains why the rate cannot change while a process
+runs.
 
 The evidence is two readings of the monotonic clock by the process itself, compared with the harness's clock.
 """

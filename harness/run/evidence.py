@@ -45,9 +45,9 @@ class Named(msgspec.Struct):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Something that the simulator itself saw. `kind`: safety, promise or liveness (docs/simulation.md). `rule`: the
-    lasting name of what was broken (version 0.1.0 had none). `details`: the node, and the terms and indexes that tell
-    how."""
+    """Something that the simulator itself saw. `kind`: safety, promise or liveness (docs/internals/simulation.md).
+    `rule`: the lasting name of what was broken (version 0.1.0 had none). `details`: the node, and the terms and indexes
+    that tell how."""
 
     kind: str
     text: str

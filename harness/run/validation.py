@@ -106,7 +106,7 @@ def _check_hosts(experiment: Experiment, inventory: Inventory | None) -> None:
         return
     if inventory is None:
         raise BadInput(
-            "--cluster ssh takes its hosts from an inventory: give --inventory hosts.toml (raftstorm docs places)."
+            "--cluster ssh takes its hosts from an inventory: give --inventory hosts.toml (raftstorm docs backends)."
         )
     there = len(inventory.hosts)
     if experiment.nodes > there:

@@ -5,7 +5,7 @@
     writing.py   to TOML
     replay.py    from a recorded history: what happened in a run, so that it can be played again
 
-The format is in docs/schedules.md. Faults go to the nemesis as commands, like those of a drawn schedule;
+The format is in docs/guides/schedules.md. Faults go to the nemesis as commands, like those of a drawn schedule;
 `harness.generator.play` plays the operations.
 """
 

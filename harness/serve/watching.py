@@ -54,7 +54,7 @@ def one_run(request: Request) -> Response:
 
 
 async def events(request: Request) -> Response:
-    """Server-sent events, each an object as the door sends it (docs/door-protocol.md)."""
+    """Server-sent events, each an object as the door sends it (docs/reference/control-protocol.md)."""
     try:
         connection = await Connection.to(folder(request).path)
     except RaftstormError as error:

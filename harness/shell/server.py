@@ -41,7 +41,7 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
 
 def _clock(layout: Layout) -> dict[str, str]:
     """Variables that make libfaketime give the process a wall clock that can be set wrong. If its clocks have to drift,
-    both get a rate that never changes, since a change would be a jump (docs/how-faults-work.md)."""
+    both get a rate that never changes, since a change would be a jump (docs/internals/how-faults-work.md)."""
     if layout.clock_rate != 1:
         return {"LD_PRELOAD": layout.faketime, "FAKETIME": f"+0 x{layout.clock_rate:.6f}"}
     return {

@@ -9,7 +9,7 @@ and if it leads or wants to, whether it reaches a quorum. Numbers are reduced to
 and a new one means something.
 
 Nodes are taken individually, since a state of all of them together hardly ever repeats: after a hundred runs half of a
-run's states were still new, and runs that found a bug had no more new ones than others (docs/exploring.md).
+run's states were still new, and runs that found a bug had no more new ones than others (docs/guides/exploring.md).
 """
 
 from __future__ import annotations

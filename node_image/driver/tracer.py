@@ -1,4 +1,4 @@
-"""Which trace records a node writes, and when (docs/trace-format.md).
+"""Which trace records a node writes, and when (docs/reference/trace-format.md).
 
 A record at every change of role, term or leader; at every index that is a multiple of CHECKPOINT_ENTRIES when it is
 applied, so that the running hashes of different nodes can be compared at the same indexes; otherwise when more has been

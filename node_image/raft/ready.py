@@ -10,7 +10,7 @@ from .types import Entry, HardState, NodeId, Snapshot
 
 
 class Confirmed(StrEnum):
-    """What stands behind a read's index. Traces count reads by it (docs/trace-format.md)."""
+    """What stands behind a read's index. Traces count reads by it (docs/reference/trace-format.md)."""
 
     ROUND = "round"
     """A quorum has answered a round of heartbeats that was sent after the read had come."""

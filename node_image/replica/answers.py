@@ -1,4 +1,4 @@
-"""The answers to clients (docs/client-protocol.md), without the `id` of the request.
+"""The answers to clients (docs/reference/client-protocol.md), without the `id` of the request.
 
 `definite` is the promise that matters: true means that this request certainly had no effect and never will.
 """

@@ -1,4 +1,4 @@
-"""Clients' requests, validated on arrival (docs/client-protocol.md)."""
+"""Clients' requests, validated on arrival (docs/reference/client-protocol.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The trace file: the node's state over time, for later checks (docs/trace-format.md).
+"""The trace file: the node's state over time, for later checks (docs/reference/trace-format.md).
 
 Lines are passed to the kernel as soon as the node creates them, so `kill -9` loses none; they are few
 (`driver.tracer`). `mono` is the true CLOCK_MONOTONIC, even if the node's own is fast or slow.

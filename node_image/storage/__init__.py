@@ -1,7 +1,7 @@
 """The formats of the write-ahead log and of snapshots, and recovery from them. Sans-IO: bytes in, effects out.
 
 `recover(files)` says what the files hold; `Storage(recovered)` writes on from there. Read in this order: records,
-payloads, segment, snapshot_file, recovery, storage. docs/storage-format.md describes the bytes."""
+payloads, segment, snapshot_file, recovery, storage. docs/reference/storage-format.md describes the bytes."""
 
 from .errors import Corrupt
 from .recovery import Recovered, recover

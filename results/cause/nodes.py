@@ -1,5 +1,5 @@
-"""What a node was at any time of the run: from its trace (docs/trace-format.md), or from what the monitor heard from it
-(status.jsonl) where a system writes none.
+"""What a node was at any time of the run: from its trace (docs/reference/trace-format.md), or from what the monitor
+heard from it (status.jsonl) where a system writes none.
 
 Nobody who has lost the leadership of a term gets it back. So if a node said before and after some moment that it led a
 term, it did at that moment too, however seldom it was asked.

@@ -1,4 +1,4 @@
-"""Causes in verdict.json (docs/causes.md): `cause`, and `other_causes` where there are several."""
+"""Causes in verdict.json (docs/reference/causes.md): `cause`, and `other_causes` where there are several."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Tells of a night: the morning text, and files in the night's folder for programs, CI systems and people.
 
 summary.md    the morning text; also appended to $GITHUB_STEP_SUMMARY, where that is set
-night.json    the same for programs (docs/nightly.md)
+night.json    the same for programs (docs/guides/nightly.md)
 junit.xml     a test for each failure that is known, by names that never change
 index.html    the same for people, with the words of each failure
 failures/     folders of failing runs, small enough for an artefact

@@ -1,4 +1,4 @@
-"""Messages between nodes, from messages.jsonl (docs/messages-format.md), for a Lamport diagram (messages.js).
+"""Messages between nodes, from messages.jsonl (docs/reference/messages-format.md), for a Lamport diagram (messages.js).
 
 The file may hold millions of messages, but a page only some thousand. So it is read twice: once for the times of all
 messages, which decide what is embedded, and once for the embedded part. The state at the beginning of that part (roles,

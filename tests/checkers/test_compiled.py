@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from raftstorm.checkers.compiled import compiled
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 SCRIPT = """
 import resource, sys
 from pathlib import Path

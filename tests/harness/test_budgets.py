@@ -12,8 +12,8 @@ import pytest
 
 from raftstorm.harness.run import budgets as module
 from raftstorm.harness.run.budgets import FIRST, MANY, budgets
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 BUSY = """
 import time
 from raftstorm.harness.run.budgets import budgets

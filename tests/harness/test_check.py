@@ -13,8 +13,9 @@ from typing import Any
 import pytest
 
 from tests.command import command
+from tests.paths import ROOT
 
-SHARED = Path(__file__).parents[3] / "shared" / "histories"
+SHARED = ROOT.parent / "shared" / "histories"
 EDN = """[{:process 0, :type :invoke, :f :write, :value 1}
  {:process 0, :type :ok, :f :write, :value 1}
  {:process 1, :type :invoke, :f :read, :value nil}

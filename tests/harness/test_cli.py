@@ -16,8 +16,8 @@ import pytest
 
 from raftstorm.harness.run.plan import Plan
 from tests.command import command
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 INVOKE = '{"index":0,"time":5,"process":0,"type":"invoke","f":"write","key":"r0","value":1}\n'
 OK = '{"index":1,"time":9,"process":0,"type":"ok","f":"write","key":"r0","value":1,"node":"n1","log_index":3}\n'
 

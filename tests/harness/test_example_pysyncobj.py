@@ -1,4 +1,4 @@
-"""The example of docs/adding-a-system.md: three of its servers on this machine, spoken to as a run does."""
+"""The example of docs/guides/adding-a-system.md: three of its servers on this machine, spoken to as a run does."""
 
 from __future__ import annotations
 
@@ -23,10 +23,11 @@ from raftstorm.harness.session import Locks, Transactions, offers
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.world.real import RealWorld
 from tests.harness import whole_runs
+from tests.paths import ROOT
 
-EXAMPLE = Path(__file__).parents[2] / "docs/examples/pysyncobj"
+EXAMPLE = ROOT / "docs/examples/pysyncobj"
 TODAYS = EXAMPLE / "raftstorm_pysyncobj" / "__init__.py"
-RELEASED = Path(__file__).parents[1] / "released" / "version_0_1_0" / "system_plug_in.py"
+RELEASED = ROOT / "tests" / "released" / "version_0_1_0" / "system_plug_in.py"
 DEADLINE_S = 90.0
 """On a machine that is very busy an election takes a while."""
 

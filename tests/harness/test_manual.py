@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 from click.testing import CliRunner
 
 from raftstorm.harness.cli.manual import docs
 from raftstorm.harness.errors import BadInput
+from tests.paths import ROOT
 
-PAGES = Path(__file__).parents[2] / "docs"
+PAGES = ROOT / "docs"
 
 
 def test_every_page_is_listed_with_its_title() -> None:
     lines = CliRunner().invoke(docs).output.splitlines()
-    assert [line.split()[0] for line in lines] == sorted(page.stem for page in PAGES.glob("*.md"))
+    assert [line.split()[0] for line in lines] == sorted(page.stem for page in PAGES.rglob("*.md"))
     assert "faults Faults" in [" ".join(line.split()) for line in lines]
 
 

@@ -1,4 +1,4 @@
-"""`--checker`: the example of docs/adding-a-checker.md judges runs of the bundled workloads."""
+"""`--checker`: the example of docs/guides/adding-a-checker.md judges runs of the bundled workloads."""
 
 from __future__ import annotations
 

@@ -13,8 +13,8 @@ from typing import Final
 import docker
 
 from raftstorm.harness.cluster.docker.engine import RUN_LABEL
+from tests.paths import ROOT
 
-ROOT: Final = Path(__file__).parents[2]
 DEADLINE_S: Final = 300.0
 """Only a run that hangs takes so long, however busy the machine is."""
 QUICK: Final = ["--nodes", "3", "--time-limit", "5", "--rate", "100"]

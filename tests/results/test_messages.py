@@ -19,6 +19,7 @@ from raftstorm.results.report.messages import (
     message_columns,
     picture,
 )
+from tests.paths import manual_page
 from tests.results.folders import make, write_lines
 from tests.results.messages import write_messages
 from tests.results.test_report import Page
@@ -211,7 +212,7 @@ def test_a_run_without_the_file_has_no_such_section(tmp_path: Path) -> None:
 
 
 def test_the_format_s_example_is_read(tmp_path: Path) -> None:
-    text = (Path(__file__).parents[2] / "docs" / "messages-format.md").read_text("utf-8")
+    text = (manual_page("messages-format.md")).read_text("utf-8")
     lines = [json.loads(line) for line in text.split("```")[1].strip().splitlines()]
     made = picture_of(tmp_path, lines)
     assert [(m.text, m.fate) for m in made.messages] == [

@@ -18,6 +18,7 @@ from raftstorm.results.night.news import Found, Missing
 from raftstorm.results.night.record import Came, Ended, Seen, line, lines
 from raftstorm.results.night.slower import Slower
 from raftstorm.results.night.tell import tell
+from tests.paths import manual_page
 from tests.results.nights import LOST, STALE, TWICE, VOTE, night
 
 HOSTILE = "</script><script>alert(1)</script> ``` \x1b[31m ]]>\n&"
@@ -150,7 +151,7 @@ def test_a_program_reads_the_same(nights: tuple[Path, Path]) -> None:
 
 @pytest.mark.parametrize("kind", [Ended, Found, Missing, Slower])
 def test_the_manual_names_every_key(kind: type[msgspec.Struct]) -> None:
-    formats = (Path(__file__).parents[2] / "docs" / "nightly.md").read_text("utf-8").partition("## Formats")[2]
+    formats = (manual_page("nightly.md")).read_text("utf-8").partition("## Formats")[2]
     assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.name}`" not in formats] == []
 
 

@@ -1,4 +1,4 @@
-"""The workload in docs/adding-a-workload.md: it is whole, short, and does what the page says."""
+"""The workload in docs/guides/adding-a-workload.md: it is whole, short, and does what the page says."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from raftstorm.checkers.verdict import Verdict
+from tests.paths import manual_page
 from tests.workloads.runs import Run
 
-PAGE = Path(__file__).resolve().parent.parent.parent / "docs" / "adding-a-workload.md"
+PAGE = manual_page("adding-a-workload.md")
 
 
 def example() -> str:

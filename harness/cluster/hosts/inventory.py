@@ -7,8 +7,8 @@
     name = "n1"
     address = "10.0.0.11"
 
-docs/places.md describes all of it. The keys that it names are read too, so that mistakes are reported in one sentence,
-with their place in the file, before any host is touched.
+docs/reference/backends.md describes all of it. The keys that it names are read too, so that mistakes are reported in
+one sentence, with their place in the file, before any host is touched.
 """
 
 from __future__ import annotations

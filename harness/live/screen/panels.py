@@ -1,4 +1,5 @@
-"""What there is to see, as text out of a `status` (docs/door-protocol.md). Colour only repeats what characters say."""
+"""What there is to see, as text out of a `status` (docs/reference/control-protocol.md). Colour only repeats what
+characters say."""
 
 from __future__ import annotations
 

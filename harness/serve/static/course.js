@@ -38,7 +38,7 @@ function Course(frame) {
   }
 
   return {
-    // `now`: the status of docs/door-protocol.md.
+    // `now`: the status of docs/reference/control-protocol.md.
     goOn(now) {
       const at = us(now.at_s);
       if (at < latest) { seconds = new Map(); faults = new Map(); roles = []; nodes = new Map(); }  // somebody went back

@@ -1,6 +1,6 @@
-"""What clients are told (docs/client-protocol.md), against the log that was really committed: a command is answered by
-the entry that holds it, once that is committed, and a retry by the first one. A read names the index that its node has
-applied, and never one before the client's own."""
+"""What clients are told (docs/reference/client-protocol.md), against the log that was really committed: a command is
+answered by the entry that holds it, once that is committed, and a retry by the first one. A read names the index that
+its node has applied, and never one before the client's own."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What nodes deny: a command has failed for certain only if it never takes effect (docs/client-protocol.md). So once a
-leader has it in its log, its client hears of a failure only when something is committed at that place.
+"""What nodes deny: a command has failed for certain only if it never takes effect (docs/reference/client-protocol.md).
+So once a leader has it in its log, its client hears of a failure only when something is committed at that place.
 
 Only commands of a leader's own clients are followed. Others reach it in messages, under numbers of the follower's.
 """

@@ -1,4 +1,4 @@
-"""Times to live: what the log ends by itself has lasted for its time (docs/client-protocol.md).
+"""Times to live: what the log ends by itself has lasted for its time (docs/reference/client-protocol.md).
 
 Whoever proposes the end has applied the entry that began it, so it counts from a moment after the first node did that.
 """

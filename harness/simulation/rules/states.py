@@ -120,7 +120,7 @@ def _different(one: dict[str, Any], other: dict[str, Any]) -> list[str]:
 
 
 def running_hash(before: str, entries: Sequence[Entry]) -> str:
-    """As docs/trace-format.md defines it."""
+    """As docs/reference/trace-format.md defines it."""
     running = bytes.fromhex(before)
     for entry in entries:
         position = _position(entry.term, entry.index, entry.kind)

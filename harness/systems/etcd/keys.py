@@ -64,7 +64,7 @@ class Keys(Session):
 
     async def set_add(self, key: str, element: Any) -> Answer:
         """Compares all keys before it writes: a member that is killed while it applies that may lose count (etcd's
-        issue 13766, docs/findings.md)."""
+        issue 13766, docs/internals/findings.md)."""
         there = {**wire.EVERYTHING, "target": "MOD", "result": "LESS", "mod_revision": NEVER}
         put = {"request_put": _pair(_member(key, element), element)}
         answer = await self._calls.call(TXN, {"compare": [there], "success": [put]})

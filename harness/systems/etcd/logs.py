@@ -1,8 +1,8 @@
 """The logs of etcd's servers, judged like any node's, except for the last words of a server that was removed.
 
 Such a server ends by itself, and closes its store while it still answers reads: a read at that moment makes it panic
-(etcd's issues 14256 and 17223). It is gone in any case. docs/findings.md describes this; here it would only hide other
-findings.
+(etcd's issues 14256 and 17223). It is gone in any case. docs/internals/findings.md describes this; here it would only
+hide other findings.
 """
 
 from __future__ import annotations

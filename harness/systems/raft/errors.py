@@ -1,4 +1,4 @@
-"""What the node's errors mean for the outcome of a call (docs/client-protocol.md).
+"""What the node's errors mean for the outcome of a call (docs/reference/client-protocol.md).
 
 The node itself says whether an error is definite. But the node is what is being tested, so its word alone is not
 enough: an error is definite only if the node says so and this table, which knows what each error means, does not

@@ -1,4 +1,4 @@
-"""The node's operations as calls: the requests (docs/client-protocol.md), and what their answers mean.
+"""The node's operations as calls: the requests (docs/reference/client-protocol.md), and what their answers mean.
 
 Two classes share them: a session, and a session's command with a fixed number (`client`). They differ in how a command
 gets its number. An answer that lacks a required field proves nothing.

@@ -15,8 +15,9 @@ from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.per_key import by_key
 from tests.checkers.linearizability.refute import core_flaw
 from tests.checkers.linearizability.validate import flaw
+from tests.paths import ROOT
 
-FOLDER = Path(__file__).parents[4] / "shared" / "histories"
+FOLDER = ROOT.parent / "shared" / "histories"
 INITIAL: dict[str, Any] = {"porcupine-etcd": None, "porcupine-kv": "", "knossos": 0}
 
 

@@ -1,5 +1,5 @@
-"""docs/transactions.md: each example shows the anomaly that it stands under, the table is that of models.py, and
-commands print what the page shows.
+"""docs/reference/transactions.md: each example shows the anomaly that it stands under, the table is that of models.py,
+and commands print what the page shows.
 
 RAFTSTORM_WRITE_DOCS=1 .venv/bin/pytest tests/checkers/transactions/test_documentation.py     writes that anew
 """
@@ -17,8 +17,9 @@ import pytest
 from raftstorm.checkers.transactions.models import IMPLIES, STRONGER, ruled_out
 from tests.checkers.transactions.histories import Txn, check_lists, check_registers
 from tests.command import command
+from tests.paths import manual_page
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "transactions.md"
+PAGE = manual_page("transactions.md")
 TEXT = PAGE.read_text("utf-8")
 FILE = re.compile(r"^```edn file=(\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^```console exit=(\d)\n\$ raftstorm (.*?)\n(.*?)^```$", re.MULTILINE | re.DOTALL)

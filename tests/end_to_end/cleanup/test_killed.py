@@ -4,7 +4,7 @@ rest, and this machine, or the hosts, are as they were before.
 Half of the runs have the usual faults, and are killed at any time from before their beginning to their judging. The
 others have every kind of fault that there is, many at a time, and are killed while these come and go.
 
-    pytest -n 1 -m slow tests/left_behind     eighteen moments more for each place
+    pytest -n 1 -m slow tests/end_to_end/cleanup     eighteen moments more for each place
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Every place, asked to do what it claims.
 
 Every variant of every kind of fault is quick in a simulation alone. Processes are asked for a few of each kind, and
-containers and hosts for what tests/nemesis and tests/cluster want of them. This asks all places for everything:
+containers and hosts for what tests/harness/nemesis and tests/harness/cluster want of them. This asks all places for
+everything:
 
-    pytest -n 1 -m slow tests/conformance
+    pytest -n 1 -m slow tests/end_to_end/conformance
 """
 
 from __future__ import annotations

@@ -18,9 +18,10 @@ from raftstorm.harness.run.judge import stored_experiment
 from raftstorm.results.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.simulated import experiment, outcome
+from tests.paths import ROOT
 
 SMALL = ("--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--jobs", "1", "--workload", "register")
-LEARNED = Path(__file__).parents[1] / "released" / "version_0_1_0" / "search-that-learned"
+LEARNED = ROOT / "tests" / "released" / "version_0_1_0" / "search-that-learned"
 """Written by version 0.1.0, which could vary runs."""
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")

@@ -1,4 +1,5 @@
-"""`raftstorm live` in a terminal, as a user sees it. What is on the screen, tests/harness/live/test_screen.py looks at."""
+"""`raftstorm live` in a terminal, as a user sees it. What is on the screen, tests/harness/live/test_screen.py looks
+at."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Power and disk faults on real nodes: what each did is shown by the node and its disk, the server does what
-docs/faults.md says, and nothing is left of any.
+docs/reference/faults.md says, and nothing is left of any.
 
 On processes of this machine, since the same disk serves containers, where each question takes several times as long: a
 few are asked there too."""
@@ -59,7 +59,7 @@ async def log_of(site: Site, name: str) -> str:
 
 
 OUTAGES = ("one", "followers", "all", "at-work-leader", "at-work-majority", "torn-leader", "torn-minority")
-"""Some of each shape. tests/conformance has all of them."""
+"""Some of each shape. tests/end_to_end/conformance has all of them."""
 
 
 @pytest.fixture(scope="module")

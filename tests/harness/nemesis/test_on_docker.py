@@ -1,5 +1,5 @@
 """Faults on real containers: each takes effect, is lifted, and leaves nothing, all proven by the nodes. Restarts, and
-many faults at once, are nothing that containers have ways of their own for: tests/conformance has them.
+many faults at once, are nothing that containers have ways of their own for: tests/end_to_end/conformance has them.
 
 Bringing a cluster up costs more than most of what is tested: one is enough for all, and each leaves it as it was."""
 

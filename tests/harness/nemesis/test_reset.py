@@ -1,4 +1,5 @@
-"""Connections that are reset: what is planned. What it does to nodes, tests/conformance asks of each place."""
+"""Connections that are reset: what is planned. What it does to nodes, tests/end_to_end/conformance asks of each
+place."""
 
 from __future__ import annotations
 

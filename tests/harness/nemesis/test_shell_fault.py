@@ -1,4 +1,4 @@
-"""Faults made of shell commands, on processes of this machine: the example of docs/adding-a-fault.md."""
+"""Faults made of shell commands, on processes of this machine: the example of docs/guides/adding-a-fault.md."""
 
 from __future__ import annotations
 

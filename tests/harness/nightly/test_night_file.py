@@ -9,6 +9,7 @@ import pytest
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.night_file import read_night
 from tests.command import command
+from tests.paths import ROOT
 
 GOOD = """\
 budget = "6h"
@@ -33,7 +34,7 @@ MATRIX = '["register", ["bank", "set"]]'
 READS, DEEP, CANARY = "[[cell]] 1 (line", "[[cell]] 2 (line", "[canary] (line 17)"
 
 
-@pytest.mark.parametrize("file", sorted((Path(__file__).parents[2] / ".ci").glob("*.toml")), ids=lambda file: file.name)
+@pytest.mark.parametrize("file", sorted((ROOT / ".ci").glob("*.toml")), ids=lambda file: file.name)
 def test_our_own_nights_can_begin(file: Path) -> None:
     cells = read_night(str(file)).cells
     assert [cell.canary for cell in cells].count(True) == 1

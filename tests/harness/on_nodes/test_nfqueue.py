@@ -7,11 +7,11 @@ import shutil
 import struct
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from raftstorm.harness.on_nodes.packets import nfqueue
+from tests.paths import ROOT
 
 
 def test_a_packet_is_read_from_between_other_attributes_and_messages() -> None:
@@ -57,7 +57,7 @@ def test_a_queue_in_a_user_namespace() -> None:
     ):
         pytest.skip("this user cannot make a user namespace here")
     make = "from raftstorm.harness.on_nodes.packets.nfqueue import Queue; print(Queue().fileno() > 0)"
-    path = {"PYTHONPATH": str(Path(__file__).parents[2])}
+    path = {"PYTHONPATH": str(ROOT)}
     made = subprocess.run(
         [*inside, sys.executable, "-c", make], capture_output=True, text=True, check=False, env={**os.environ, **path}
     )

@@ -11,6 +11,7 @@ import pytest
 from raftstorm.harness.run.reading import build, read_plan
 from raftstorm.harness.script import ScriptedFault
 from tests.command import command
+from tests.paths import manual_page
 
 SECOND = 1_000_000_000
 RUN = {
@@ -113,7 +114,7 @@ def test_a_run_without_faults_says_so(capsys: pytest.CaptureFixture[str]) -> Non
 
 
 def test_the_example_of_the_documentation_fits() -> None:
-    text = (Path(__file__).parents[2] / "docs" / "schedules.md").read_text()
+    text = (manual_page("schedules.md")).read_text()
     Path("s.toml").write_text(text.split("```toml\n")[1].split("```")[0])
     script = read_plan({"schedule": "s.toml"}).script
     assert script is not None

@@ -10,8 +10,9 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Begin, End, Timed
 from raftstorm.harness.script import Bounds, Script, ScriptedFault, read_script, write_script
+from tests.paths import ROOT
 
-EXAMPLES = sorted((Path(__file__).parents[2] / "docs" / "examples").glob("*.toml"))
+EXAMPLES = sorted((ROOT / "docs" / "examples").glob("*.toml"))
 BOUNDS = Bounds(
     nodes=("n1", "n2", "n3"), time_limit_s=30.0, owned=lambda invocation: (invocation.key or "r0").startswith("r")
 )

@@ -9,7 +9,6 @@ import subprocess
 import sys
 from collections.abc import Callable
 from functools import cache
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -26,8 +25,8 @@ from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.driver.effects import Reply, Send
 from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, InstallSnapshot
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 FEW = {"cluster": "sim", "time-limit": 15.0, "rate": 60.0}
 SEEDS = range(5, 11)
 """In which, together, every kind of fault strikes."""

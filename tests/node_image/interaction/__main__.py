@@ -1,5 +1,5 @@
-"""Play scripts: `python -m tests.node_image.interaction [--rewrite] [FILE ...]`. Without --rewrite it only says which ones go
-otherwise than they are written; with it, it writes how they go."""
+"""Play scripts: `python -m tests.node_image.interaction [--rewrite] [FILE ...]`. Without --rewrite it only says which
+ones go otherwise than they are written; with it, it writes how they go."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Conversations between nodes, as they should go. `python -m tests.node_image.interaction --rewrite` writes how they go now: read
-the difference before you believe it."""
+"""Conversations between nodes, as they should go. `python -m tests.node_image.interaction --rewrite` writes how they go
+now: read the difference before you believe it."""
 
 from __future__ import annotations
 

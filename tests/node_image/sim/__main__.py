@@ -1,5 +1,5 @@
-"""Run seeds by hand: `python -m tests.node_image.sim FIRST [COUNT] [--bug NAME] [--changes]`. Prints each run, and stops at a
-finding."""
+"""Run seeds by hand: `python -m tests.node_image.sim FIRST [COUNT] [--bug NAME] [--changes]`. Prints each run, and
+stops at a finding."""
 
 from __future__ import annotations
 

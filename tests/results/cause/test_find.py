@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -16,6 +15,7 @@ from raftstorm.results.cause.rules import DEMANDS
 from raftstorm.results.cause.seen import PROPERTIES
 from raftstorm.results.cause.stored import looked_for, stored, with_causes
 from raftstorm.results.summary import summary
+from tests.paths import manual_page
 from tests.results.cause.story import done, isolated, story, was
 from tests.results.cause.test_reads import NEW, OLD, READ, WRITE
 
@@ -81,7 +81,7 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
         if name.isupper() and isinstance(value, str) and "-" in value
     }
     assert named | {*PROPERTIES.values()} == {*DEMANDS}
-    manual = (Path(__file__).parents[3] / "docs" / "causes.md").read_text("utf-8")
+    manual = (manual_page("causes.md")).read_text("utf-8")
     assert [f"| `{rule}` | {what} |" in manual for rule, what in DEMANDS.items()] == [True] * len(DEMANDS)
 
 

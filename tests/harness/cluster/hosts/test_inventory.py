@@ -12,8 +12,9 @@ from raftstorm.harness.cluster.hosts import keys
 from raftstorm.harness.cluster.hosts.inventory import Inventory, read_inventory
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.errors import BadInput
+from tests.paths import manual_page
 
-DOCUMENTATION = Path(__file__).parents[3] / "docs" / "places.md"
+DOCUMENTATION = manual_page("backends.md")
 HOST_KEY = generate()
 CLIENT_KEY = generate()
 PINNED = f'host-key = "{public_text(HOST_KEY)}"\n'

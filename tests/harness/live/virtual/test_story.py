@@ -1,4 +1,4 @@
-"""The story at the beginning of docs/live.md: every command in it, and what it shows.
+"""The story at the beginning of docs/guides/live.md: every command in it, and what it shows.
 
 `python -m tests.harness.live.virtual.test_story` writes what it shows now.
 """
@@ -11,8 +11,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.harness.live.virtual.simulation import player
+from tests.paths import manual_page
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "live.md"
+PAGE = manual_page("live.md")
 SESSION = "$ raftstorm live --cluster sim "
 
 

@@ -17,12 +17,11 @@ from raftstorm.harness.nemesis.some_variants import possible
 from tests.command import command
 from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import NAMES, Site, on_one_local
+from tests.paths import ROOT
 
 here = pytest.mark.skipif(
     platform.system() != "Linux" or which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)"
 )
-
-ROOT = Path(__file__).parents[3]
 
 
 Run = Callable[..., tuple[int, dict[str, Any]]]
