@@ -28,7 +28,7 @@ import msgspec
 from tabulate import tabulate
 
 from raftstorm.harness.exploring.trial import DEFAULTS, verdict_in_memory
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.node_image.bugs import BUGS
 

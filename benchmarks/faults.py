@@ -32,9 +32,9 @@ from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.nemesis import Begin, Command, End, Nemesis, Stop, load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.run.monitor import Monitor
-from raftstorm.harness.run.places import needs_frail_disks
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.backends import needs_faulty_disks
+from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
@@ -106,7 +106,7 @@ class Events:
 
 
 async def measured(kinds: Mapping[str, FaultKind], rounds: int) -> list[Row]:
-    frail_disks = needs_frail_disks(list(kinds))
+    frail_disks = needs_faulty_disks(list(kinds))
     name, image = f"benchmark-{uuid4().hex[:8]}", ensure(lambda line: None)
     cluster = DockerCluster(name, NODES, image=image, frail_disks=frail_disks)
     try:
@@ -228,7 +228,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--json", type=Path, help="every variant's figures go to this file")
     options = parser.parse_args()
-    kinds = load_kinds(build({"nemesis": options.kinds}).nemesis)
+    kinds = load_kinds(build_experiment({"nemesis": options.kinds}).nemesis)
     rows = asyncio.run(measured(kinds, options.rounds))
     print(table(rows))
     if options.json is not None:

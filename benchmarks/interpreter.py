@@ -22,8 +22,8 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import decode
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Client, Completion, Invocation
-from raftstorm.harness.run.interpreter import Interpreter
-from raftstorm.harness.run.recorder import Recorder
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 

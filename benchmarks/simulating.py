@@ -9,7 +9,7 @@ import time
 
 from raftstorm.checkers.history import decode
 from raftstorm.harness.exploring.trial import DEFAULTS, judge_simulated
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation import simulate as simulator
 
 

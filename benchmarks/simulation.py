@@ -17,8 +17,8 @@ from typing import Final
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.exploring.trial import judge_simulated
-from raftstorm.harness.run.plan import Plan
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 
 WANTED: Final = {100.0: 25.0, 20.0: 50.0}

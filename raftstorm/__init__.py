@@ -38,13 +38,13 @@ def run(**options: Any) -> RunFolder:
     Python lists."""
     from rich.console import Console
 
-    from raftstorm.harness.run import whole_run
+    from raftstorm.harness.execution import dispatch
     from raftstorm.harness.run.progress import PlainDisplay, Progress
 
-    plan, _ = whole_run.planned({name.replace("_", "-"): value for name, value in options.items()})
-    plan, folder = whole_run.begun(plan)
+    plan, _ = dispatch.prepare_plan({name.replace("_", "-"): value for name, value in options.items()})
+    plan, folder = dispatch.create_run(plan)
     progress = Progress()
-    whole_run.record_and_judge(plan, folder, progress, PlainDisplay(progress, Console(quiet=True)))
+    dispatch.execute(plan, folder, progress, PlainDisplay(progress, Console(quiet=True)))
     return folder
 
 

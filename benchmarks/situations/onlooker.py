@@ -14,7 +14,7 @@ from benchmarks.situations.leading import Leading
 from benchmarks.situations.logs import Logs
 from benchmarks.situations.members import Members
 from raftstorm.harness.exploring.trial import DEFAULTS
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation.cluster import CLIENT_PORT, ClientPort, SimulatedCluster
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.simulate import simulate

@@ -23,7 +23,7 @@ from raftstorm.results.errors import StoreError
 
 EXIT_CANNOT_RUN = 3
 EXIT_INTERRUPTED = 130
-EXIT_UNREAD = 141
+EXIT_BROKEN_PIPE = 141
 """The reader of the output went away: the code of a program that SIGPIPE ended."""
 
 
@@ -137,7 +137,7 @@ def main(arguments: list[str] | None = None) -> None:
     except _Unread:
         # Python would complain at exit of what is left of the output, with a code of its own.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        code = EXIT_UNREAD
+        code = EXIT_BROKEN_PIPE
     except Exception as error:
         code = _complain(_unforeseen(error), debug, EXIT_CANNOT_RUN)
     sys.exit(code or 0)
@@ -161,7 +161,7 @@ def _complain(sentence: str, debug: bool, code: int) -> int:
         import traceback
 
         traceback.print_exc()
-    from raftstorm.harness.cli.output import say  # imports msgspec
+    from raftstorm.harness.cli.output import echo  # imports msgspec
 
-    say(f"raftstorm: {sentence}", err=True)
+    echo(f"raftstorm: {sentence}", err=True)
     return code

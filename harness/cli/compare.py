@@ -12,7 +12,7 @@ import click
 from tabulate import tabulate
 
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.results.compare import Part, Row, read_side
 from raftstorm.results.compare import compare as compared
 from raftstorm.results.compare.rows import Tone
@@ -39,10 +39,10 @@ def compare(one: str, other: str, results: Path, as_json: bool, debug: bool) -> 
     sides = [read_side(find(results, run)) for run in (one, other)]
     parts = compared(*sides)
     if as_json:
-        say_json({"runs": [side.name for side in sides], "parts": parts})
+        echo_json({"runs": [side.name for side in sides], "parts": parts})
         return
     names = [side.name for side in sides]
-    say("\n\n".join(_table(part, names, shutil.get_terminal_size().columns) for part in parts))
+    echo("\n\n".join(_table(part, names, shutil.get_terminal_size().columns) for part in parts))
 
 
 def _table(part: Part, names: Sequence[str], columns: int) -> str:

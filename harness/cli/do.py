@@ -9,7 +9,7 @@ import click
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.live.visitor import Visitor, the_one
 
 FOLLOW: Final = "--follow"
@@ -47,9 +47,9 @@ def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool, de
 
 def _show(message: dict[str, Any], as_json: bool) -> None:
     if as_json:
-        say_json({name: value for name, value in message.items() if name != "id"})
+        echo_json({name: value for name, value in message.items() if name != "id"})
     else:
-        say(message["text"])
+        echo(message["text"])
 
 
 def follow(visitor: Visitor, as_json: bool = False) -> dict[str, Any] | None:
@@ -58,9 +58,9 @@ def follow(visitor: Visitor, as_json: bool = False) -> dict[str, Any] | None:
     visitor.ask(["watch"])
     for event in visitor.events():
         if as_json:
-            say_json(event)
+            echo_json(event)
         else:
-            say(line_of(event))
+            echo(line_of(event))
     return event if event and event["event"] == "end" else None
 
 
@@ -74,7 +74,7 @@ def _stop(visitor: Visitor, as_json: bool) -> None:
     """Waits for the verdict, and ends as the run does."""
     visitor.ask(["watch"])
     answer = visitor.ask(["stop"])
-    say(answer["text"], err=as_json)
+    echo(answer["text"], err=as_json)
     for event in visitor.events():
         if event["event"] == "end":
             _show(event, as_json)

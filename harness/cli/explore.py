@@ -15,23 +15,22 @@ import click
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness import plugins
+from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, search_options
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.book import ROOT, Book, Search, create_book, open_book
 from raftstorm.harness.exploring.explorer import Explorer, Tally
 from raftstorm.harness.exploring.pool import Pool, interruptible
 from raftstorm.harness.exploring.show import SearchProgress, fault_words, virtual_words
 from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, replay_command
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.judge import judge_run
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.progress import Display, display
-from raftstorm.harness.run.reading import build
-from raftstorm.harness.run.whole_run import MOST_SEED
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import create
 
@@ -106,15 +105,15 @@ def explore(
         experiment = _experiment(book.search.options)
     else:
         if learns:
-            say("--learn has no effect: every search takes seed after seed.", err=True)
+            echo("--learn has no effect: every search takes seed after seed.", err=True)
         experiment = _experiment(given)
         book = _new_book(given, seed, name)
-    with changed_node.simulated(experiment):
+    with node_loader.use_node_source(experiment):
         tally, made, session = _explore(experiment, book, limits)
     told = _object(book, tally, made, session)
-    say(_summary(book, tally, made, session), err=as_json)
+    echo(_summary(book, tally, made, session), err=as_json)
     if as_json:
-        say_json(told)
+        echo_json(told)
     verdict = Verdict(told["verdict"])
     if session.unkept and verdict is not Verdict.INVALID:
         raise CannotRun(session.unkept)
@@ -129,7 +128,7 @@ def _refuse(given: Mapping[str, Any]) -> None:
 
 
 def _new_book(given: Mapping[str, Any], seed: int | None, name: str | None) -> Book:
-    first_seed = secrets.randbelow(MOST_SEED) if seed is None else seed
+    first_seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     folder = ROOT / (name or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{first_seed}")
     search = Search(options=dict(given), first_seed=first_seed, version=version("raftstorm"))
     return create_book(folder, search)
@@ -137,9 +136,9 @@ def _new_book(given: Mapping[str, Any], seed: int | None, name: str | None) -> B
 
 def _experiment(options: Mapping[str, Any]) -> Experiment:
     """Raises BadInput, also for a bug that there is not, and a node that cannot be simulated."""
-    experiment = build(DEFAULTS, options)
+    experiment = build_experiment(DEFAULTS, options)
     plugins.load("system", experiment.system).check(experiment.system_options)
-    changed_node.check(experiment)
+    node_loader.check(experiment)
     return experiment
 
 
@@ -203,10 +202,10 @@ def _made_again(experiment: Experiment, outcome: Outcome, book: Book, command: s
     from raftstorm.harness.simulation.record import record
 
     folder = create(book.runs, f"trial-{outcome.number}-seed-{outcome.seed}")
-    again = record(plan_of(experiment), folder, command=command)
+    again = record(create_plan(experiment), folder, command=command)
     if again.digest != outcome.digest:
         shown.say(f"seed {outcome.seed} came out otherwise the second time: it should not, please report it")
-    judge_run(folder)
+    check_run(folder)
     return folder.path
 
 

@@ -14,18 +14,17 @@ import msgspec
 from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness import plugins
+from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.cli.options import debug_option, json_option, results_option, search_options
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.hunt import Hunt, Hunting, Record, Row, told
 from raftstorm.harness.exploring.pool import Pool, Work, interruptible
 from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, found_in, replay_command, run_trial
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.run.config.selection import ALL, USUAL
 from raftstorm.harness.run.progress import Display, Progress, display
-from raftstorm.harness.run.reading import build
-from raftstorm.harness.run.selection import ALL, USUAL
 from raftstorm.harness.system import Bug
 from raftstorm.results.store import create
 
@@ -78,12 +77,14 @@ def hunt(
     if bug is not None:
         raise BadInput(f"Name the bugs to hunt without --bug: raftstorm bugs hunt {bug}.")
     given = {name.replace("_", "-"): value for name, value in options.items() if value is not None}
-    experiment = build(DEFAULTS if cluster == "sim" else {}, {"cluster": cluster, "results": str(results)} | given)
+    experiment = build_experiment(
+        DEFAULTS if cluster == "sim" else {}, {"cluster": cluster, "results": str(results)} | given
+    )
     system = plugins.load("system", experiment.system)
     system.check(experiment.system_options)
     prey = _prey(system.bugs(experiment.system_options), names, cluster)
     _check(minutes_per_bug, runs_per_bug, jobs)
-    changed_node.check(experiment)
+    node_loader.check(experiment)
     path = store or STORES / f"{cluster}.jsonl"
     if fresh:
         path.unlink(missing_ok=True)
@@ -92,7 +93,7 @@ def hunt(
     record = Record(path, Hunting(options=asked, first_seed=seed, version=version("raftstorm")), words)
     kept = {name: tuple(record.hunting.options[name]) for name in words}
     experiment = msgspec.structs.replace(experiment, **kept)
-    with changed_node.simulated(experiment):
+    with node_loader.use_node_source(experiment):
         rows, interrupted = _hunt(experiment, record, prey, Settings(minutes_per_bug, runs_per_bug, jobs, seed))
     click.echo(_table(rows), err=as_json)
     if interrupted:
@@ -181,7 +182,7 @@ class DockerWork:
 
     def __call__(self, trial: Trial) -> Outcome:
         """Raises RaftstormError where the experiment could not run at all."""
-        from raftstorm.harness.run import whole_run
+        from raftstorm.harness.execution import dispatch
 
         experiment = trial.experiment
         seed = experiment.seed
@@ -193,7 +194,7 @@ class DockerWork:
         progress = Progress(now_s=lambda: time.monotonic() - began)
         with display(progress) as shown:
             try:
-                verdict, interrupted = whole_run.record_and_judge(plan_of(experiment), folder, progress, shown)
+                verdict, interrupted = dispatch.execute(create_plan(experiment), folder, progress, shown)
             except BaseException:
                 folder.discard_if_empty()
                 raise

@@ -20,11 +20,11 @@ from raftstorm.checkers.formats.text import MOST_BYTES
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, results_option
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.waiting import waiting
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.budgets import TIME_LIMIT_S
-from raftstorm.harness.run.judge_file import JudgeOptions, judge_file
+from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
+from raftstorm.harness.run.checking.history_file import JudgeOptions, judge_file
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, find, write_atomically
 from raftstorm.results.summary import summary
@@ -124,13 +124,13 @@ def check(
             report_path = render_history(out, verdict, history)
         except StoreError as error:
             unwritten = error
-    say(summary(verdict, report_path), err=as_json)
+    echo(summary(verdict, report_path), err=as_json)
     if explain and verdict["anomalies"]:
         from raftstorm.results.explain import explain as explained
 
-        say("\n" + explained(verdict, history), err=as_json)
+        echo("\n" + explained(verdict, history), err=as_json)
     if as_json:
-        say_json(verdict)
+        echo_json(verdict)
     if unwritten is not None:  # reported last, so that the verdict is not lost
         raise unwritten
     raise click.exceptions.Exit(EXIT_CODES[Verdict(verdict["verdict"])])
@@ -158,9 +158,9 @@ def _judge(
     if asked.model is not None:
         verdict, history = judge_file(str(folder.history_path), _bytes(str(folder.history_path)), asked)
         return verdict, history, None
-    from raftstorm.harness.run.judge import judge_run
+    from raftstorm.harness.run.checking.stored_run import check_run
 
-    verdict = judge_run(folder, time_limit_s=asked.time_limit_s, jobs=asked.jobs, checkers=checkers)
+    verdict = check_run(folder, time_limit_s=asked.time_limit_s, jobs=asked.jobs, checkers=checkers)
     return verdict, _left(folder), folder.report_path
 
 
@@ -234,4 +234,4 @@ def report(run: str, results: Path, debug: bool) -> None:
     from raftstorm.results.report import render
 
     folder: RunFolder = find(results, run)
-    say(str(render(folder.path)))
+    echo(str(render(folder.path)))

@@ -15,14 +15,14 @@ import click
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.do import follow
 from raftstorm.harness.cli.options import EXIT_CODES
-from raftstorm.harness.cli.output import say
+from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run import run
 from raftstorm.harness.cli.virtual import by_lines, opened
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.session import Session
 from raftstorm.harness.live.visitor import Visitor, the_one
-from raftstorm.harness.run import whole_run
-from raftstorm.harness.run.reading import load_file
+from raftstorm.harness.run.config.loading import load_file
 from raftstorm.results.store import DEFAULT_ROOT
 
 
@@ -43,10 +43,10 @@ def _live(experiment: str | None, join: str | None, debug: bool, **given: Any) -
     elif experiment:
         options = load_file(experiment) | options
     options |= {"steered": True}
-    chosen, sentence = whole_run.planned(options)
+    chosen, sentence = dispatch.prepare_plan(options)
     if sentence:
-        say(sentence, err=True)
-    session = Session(whole_run.named(chosen.experiment))
+        echo(sentence, err=True)
+    session = Session(dispatch.with_seed_and_name(chosen.experiment))
     try:
         if _has_terminal():
             import_module("raftstorm.harness.live.screen.app")  # which takes about as long as a session's start
@@ -62,10 +62,10 @@ def _watch(folder: Path, session: Session | None = None) -> NoReturn:
     """To its end, and to its exit code. `session`: if it was started here."""
     end = _on_screen(folder, session) if _has_terminal() else _by_lines(folder, session)
     if end is not None:
-        say(end.get("summary") or end["text"])
+        echo(end.get("summary") or end["text"])
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
     if session is not None and (code := session.wait()) >= 0:
-        say(session.said().splitlines()[-1], err=True)
+        echo(session.said().splitlines()[-1], err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(
         f"{folder.name} ended without a verdict. What it recorded is kept: raftstorm check {folder.name} judges it, "
@@ -91,8 +91,8 @@ def _on_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | Non
     screen = LiveScreen(folder, None if session is None else session.interrupt)
     screen.run(mouse=False)  # so that the terminal's own way to mark and copy text works
     if screen.end is None and not screen.lost:
-        say(f"{folder.name} goes on. To come back: raftstorm live --join {folder.name}")
-        say(f"To end it: raftstorm do --run {folder.name} stop")
+        echo(f"{folder.name} goes on. To come back: raftstorm live --join {folder.name}")
+        echo(f"To end it: raftstorm do --run {folder.name} stop")
         raise click.exceptions.Exit(0)
     return screen.end
 

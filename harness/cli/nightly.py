@@ -13,7 +13,7 @@ import click
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.nightly import durations
 from raftstorm.harness.nightly.book import NIGHT, ROOT, Book, begin, go_on, nights
@@ -89,18 +89,18 @@ def nightly(
         try:
             interrupted = work(book, planned, budget_s, file.settings.keep, cluster or CrewsHere())
         except CannotRun:
-            say(f"{counts(book.ended)}; the night goes on with --resume", err=True)
+            echo(f"{counts(book.ended)}; the night goes on with --resume", err=True)
             raise
         tidy(book.folder, book.ended)
         every = nights(results, night)
         forget(every, file.settings.keep)
         summary = "\n".join([_told(book, every, file), *silent_cells(planned, book.ended)])
-    say(summary, err=as_json)
+    echo(summary, err=as_json)
     verdict = verdict_of(planned, book.ended, file.settings.expected)
     if as_json:
-        say_json(_object(book, planned, verdict, interrupted))
+        echo_json(_object(book, planned, verdict, interrupted))
     if file.settings.notify is not None and (why := notify(file.settings.notify, summary)):
-        say(why, err=True)
+        echo(why, err=True)
     cut_short = interrupted and verdict is not Verdict.INVALID
     raise click.exceptions.Exit(EXIT_INTERRUPTED if cut_short else EXIT_CODES[verdict])
 
@@ -132,7 +132,7 @@ def _resumed(results: Path, night: str, part: Shard, cluster: Cluster | None) ->
         cluster.check(file.cells)
     with suppress(BadInput):
         if read_toml("The night file", night).text != file.text:
-            say(f"{night} has changed since: the night goes on as it began", err=True)
+            echo(f"{night} has changed since: the night goes on as it began", err=True)
     return book, file
 
 

@@ -9,12 +9,12 @@ from tempfile import TemporaryDirectory
 import click
 import msgspec
 
+from raftstorm.harness import node_loader
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.exploring.pinpoint import Failed, Pinpoint, failed, start
 from raftstorm.harness.exploring.pool import interruptible
 from raftstorm.harness.exploring.step import TRIES, Stopped
-from raftstorm.harness.run import changed_node
 from raftstorm.harness.run.progress import Progress, display
 from raftstorm.results.curve import FILE, Curve, drawn, save_curve
 from raftstorm.results.errors import StoreError
@@ -44,19 +44,19 @@ def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: boo
     Exit codes: 0 there is an answer ("no step" is one too), 3 could not run, 130 interrupted.
     """
     told = failed(find(results, run))
-    changed_node.check(told.plan.experiment)
-    with changed_node.simulated(told.plan.experiment):
+    node_loader.check(told.plan.experiment)
+    with node_loader.use_node_source(told.plan.experiment):
         curve = _searched(told, tries, jobs)
-    say(drawn(curve), err=as_json)
+    echo(drawn(curve), err=as_json)
     unkept: StoreError | None = None
     try:
         save_curve(told.folder.path, curve)
     except StoreError as error:  # reported last, so that the answer is not lost
         unkept = error
     else:
-        say(f"\nKept in {told.folder.path / FILE}.", err=as_json)
+        echo(f"\nKept in {told.folder.path / FILE}.", err=as_json)
     if as_json:
-        say_json({"run": str(told.folder.path), **msgspec.to_builtins(curve)})
+        echo_json({"run": str(told.folder.path), **msgspec.to_builtins(curve)})
     if unkept is not None:
         raise unkept
     if not curve.complete:

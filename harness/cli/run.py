@@ -13,11 +13,11 @@ from tabulate import tabulate
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option
-from raftstorm.harness.cli.output import say, say_json
-from raftstorm.harness.run import whole_run
-from raftstorm.harness.run.plan import Plan
+from raftstorm.harness.cli.output import echo, echo_json
+from raftstorm.harness.execution import dispatch
+from raftstorm.harness.run.config.loading import load_file
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Progress, display
-from raftstorm.harness.run.reading import load_file
 
 
 @click.command()
@@ -112,16 +112,16 @@ def run(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> Non
     """
     given = {name.replace("_", "-"): value for name, value in flags.items() if value is not None}
     options = (load_file(experiment) if experiment else {}) | given
-    plan, sentence = whole_run.planned(options)
+    plan, sentence = dispatch.prepare_plan(options)
     if sentence:
-        say(sentence, err=True)
+        echo(sentence, err=True)
     outcomes, at_once = _runs(plan, as_json)
     asked = plan.experiment.runs
     together = _campaign(outcomes, asked)
     if asked > 1:
-        say(_campaign_table(outcomes, asked), err=as_json)
+        echo(_campaign_table(outcomes, asked), err=as_json)
     if as_json:
-        say_json(together)
+        echo_json(together)
     verdict = Verdict(together["verdict"])
     raise click.exceptions.Exit(EXIT_INTERRUPTED if at_once and verdict is not Verdict.INVALID else EXIT_CODES[verdict])
 
@@ -140,7 +140,7 @@ def _runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], bool]:
             return outcomes, True
         except BaseException:
             if outcomes:  # what was judged before is not lost in the sentence that follows
-                say(_campaign_table(outcomes, plan.experiment.runs), err=as_json)
+                echo(_campaign_table(outcomes, plan.experiment.runs), err=as_json)
             raise
         outcomes.append(verdict)
     return outcomes, False
@@ -148,19 +148,19 @@ def _runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], bool]:
 
 def _one_run(plan: Plan, number: int, as_json: bool) -> tuple[dict[str, Any], bool]:
     """The verdict, and whether somebody interrupted the run."""
-    plan, folder = whole_run.begun(plan, number)
+    plan, folder = dispatch.create_run(plan, number)
     began = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - began)
     with display(progress) as shown:
         shown.say(f"run {folder.name}, seed {plan.experiment.seed}, in {folder.path}")
         try:
-            verdict, interrupted = whole_run.record_and_judge(plan, folder, progress, shown)
+            verdict, interrupted = dispatch.execute(plan, folder, progress, shown)
         except BaseException:
             folder.discard_if_empty()
             raise
     from raftstorm.results.summary import summary  # like the checkers: nothing has to wait for it
 
-    say(summary(verdict, folder.report_path), err=as_json)
+    echo(summary(verdict, folder.report_path), err=as_json)
     return verdict, interrupted
 
 

@@ -12,7 +12,7 @@ from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
-from raftstorm.harness.cli.output import say, say_json
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Entry, Filters, Index
 from raftstorm.results.report.values import plain
@@ -59,13 +59,13 @@ def runs(text: tuple[str, ...], results: Path, as_json: bool, debug: bool, **fil
     wanted = Filters(text=" ".join(f'"{words}"' if " " in words else words for words in text), **filters)
     rows = [describe(entry) for entry in _found(results, wanted)]
     if as_json:
-        say_json(rows)
+        echo_json(rows)
     elif rows:
-        say(tabulate([[_cell(row, name) for name in COLUMNS] for row in rows], headers=COLUMNS))
+        echo(tabulate([[_cell(row, name) for name in COLUMNS] for row in rows], headers=COLUMNS))
     elif wanted == Filters():
-        say(f"There are no runs in {results} yet. `raftstorm run` starts one.")
+        echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
     else:
-        say(f"No run in {results} fits.")
+        echo(f"No run in {results} fits.")
 
 
 def _found(results: Path, filters: Filters) -> list[Entry]:

@@ -14,10 +14,10 @@ from raftstorm.harness.cli.options import debug_option, results_option
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.exact import role_of
-from raftstorm.harness.run.experiment import Experiment, flags
-from raftstorm.harness.run.judge import stored_experiment
-from raftstorm.harness.run.monitor import FRESH_NS
-from raftstorm.harness.script import Script, replayed, write_script
+from raftstorm.harness.run.checking.stored_run import stored_experiment
+from raftstorm.harness.run.config.experiment import Experiment, to_flags
+from raftstorm.harness.run.driver.monitor import MAX_SAMPLE_AGE_NS
+from raftstorm.harness.script import Script, script_from_history, write_script
 from raftstorm.results.store import find, write_atomically
 
 LEFT_OUT: Final = (
@@ -52,7 +52,7 @@ def schedule(run: str, operations: bool, roles: bool, out: Path | None, results:
     begins_ns, ends_ns = main_phase(stored, history, experiment.time_limit)
     names = [str(node["name"]) for node in stored.get("nodes", [])]
     had = roles_in(folder.statuses(), names) if roles else lambda time_ns: {}
-    script = replayed(history, begins_ns=begins_ns, ends_ns=ends_ns, operations=operations, roles=had)
+    script = script_from_history(history, begins_ns=begins_ns, ends_ns=ends_ns, operations=operations, roles=had)
     if script == Script():
         raise BadInput(f"No fault took effect in {folder.name}, so there is nothing to write without --operations.")
     head = [f"The run {folder.name}. This command replays it:", command(experiment, out)]
@@ -68,7 +68,7 @@ def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> Cal
     led = [(status["time"], status["term"], status["node"]) for status in statuses if status.get("role") == "leader"]
 
     def at(time_ns: int) -> Mapping[str, str]:
-        lately = [(term, node) for time, term, node in led if time_ns - FRESH_NS <= time <= time_ns]
+        lately = [(term, node) for time, term, node in led if time_ns - MAX_SAMPLE_AGE_NS <= time <= time_ns]
         return {node: role_of(node, max(lately)[1], nodes) for node in nodes} if lately else {}
 
     return at
@@ -87,4 +87,4 @@ def main_phase(run: Mapping[str, Any], history: History, time_limit_s: float) ->
 def command(experiment: Experiment, out: Path | None) -> str:
     """The command that replays the schedule with the run's other options."""
     schedule = "FILE" if out is None else str(out)
-    return shlex.join(["raftstorm", "run", "--schedule", schedule, *flags(experiment, LEFT_OUT)])
+    return shlex.join(["raftstorm", "run", "--schedule", schedule, *to_flags(experiment, LEFT_OUT)])

@@ -8,7 +8,7 @@ from typing import Final
 import click
 
 from raftstorm.harness.cli.options import debug_option, results_option
-from raftstorm.harness.cli.output import say
+from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import CannotRun
 
 MANY: Final = 200
@@ -41,6 +41,6 @@ def serve(
         raise CannotRun(f"There is no folder {results}: `raftstorm run` makes it, or --results names another one.")
     with listen(host, port) as listening:
         with Index(results) as index:  # the first time this takes a while
-            index.update(lambda done, of: say(f"reading run {done:,} of {of:,}", err=True) if of > MANY else None)
+            index.update(lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > MANY else None)
         shelf = Shelf(results, nights or results.parent / "nights")
-        serve_pages(listening, shelf, host=host, names=names, token=token, say=say)
+        serve_pages(listening, shelf, host=host, names=names, token=token, say=echo)

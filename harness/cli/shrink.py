@@ -11,16 +11,16 @@ import click
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness import node_loader
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.exploring.pool import Pool, interruptible
 from raftstorm.harness.exploring.shrink import Failing, Shrinker, Story, failing
 from raftstorm.harness.exploring.trial import found_in, replay_command
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.judge import judge_run, stored_experiment
-from raftstorm.harness.run.plan import Plan, plan_of
+from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
+from raftstorm.harness.run.config.loading import read_schedule
+from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.progress import Display, Progress, display
-from raftstorm.harness.run.reading import read_schedule
 from raftstorm.harness.script import write_script
 from raftstorm.results.store import RunFolder, create, find
 
@@ -53,10 +53,10 @@ def shrink(
         raise BadInput(f"--minutes takes more than 0, not {minutes:g}.")
     source = find(results, run)
     plan = _asked(source)
-    changed_node.check(plan.experiment)
+    node_loader.check(plan.experiment)
     began = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - began)
-    with changed_node.simulated(plan.experiment):
+    with node_loader.use_node_source(plan.experiment):
         with display(progress) as shown, interruptible(shown.say) as stopping, Pool(jobs) as pool:
             shown.say(f"shrinking {source.path}")
             progress.begin("simulating")
@@ -89,7 +89,7 @@ def _asked(folder: RunFolder) -> Plan:
     experiment = stored_experiment(run | {"options": simulation["asked"]})
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
-    return plan_of(experiment, read_schedule(experiment))
+    return create_plan(experiment, read_schedule(experiment))
 
 
 def _shrunk(shrinker: Shrinker, failed: Failing) -> Story | None:
@@ -129,9 +129,9 @@ def _keep(story: Story, source: RunFolder, results: Path, name: str | None) -> t
         story.script, head=[f"The run {source.name}, made small: {story}. It is made again by:", command]
     )
     folder.save_schedule(text)
-    record(plan_of(experiment, read_schedule(experiment)), folder, command=command)
+    record(create_plan(experiment, read_schedule(experiment)), folder, command=command)
     folder.save_schedule(text)
-    return folder, judge_run(folder), command
+    return folder, check_run(folder), command
 
 
 def _shown(path: Path) -> str:

@@ -11,7 +11,7 @@ from select import select
 from typing import Any, Final, TextIO
 
 from raftstorm.harness.cli.do import line_of
-from raftstorm.harness.cli.output import say
+from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
 from raftstorm.harness.live.virtual.opening import stored_run
 from raftstorm.harness.live.visitor import Visitor
@@ -66,7 +66,7 @@ def _tell(visitor: Visitor) -> dict[str, Any] | None:
 
 def _show(event: dict[str, Any]) -> None:
     if event.get("event") not in (*ANSWERED, None):
-        say(line_of(event))
+        echo(line_of(event))
 
 
 def _say_all(visitor: Visitor, source: TextIO) -> dict[str, Any] | None:
@@ -110,7 +110,7 @@ def _say(visitor: Visitor, line: str) -> list[str]:
         words = shlex.split(line, comments=line.split()[:1] != ["note"])  # which may be about issue #5
         if not words:
             return []
-        say(f"> {line.strip()}")
+        echo(f"> {line.strip()}")
         answer = visitor.ask(words)["text"]
     except ValueError as error:
         words, answer = [], f"This line makes no sense ({error})."
@@ -118,6 +118,6 @@ def _say(visitor: Visitor, line: str) -> list[str]:
         answer = str(error)
     for event in visitor.heard():
         if event["event"] not in ANSWERED and event["text"] not in answer:
-            say(line_of(event))
-    say(answer)
+            echo(line_of(event))
+    echo(answer)
     return words

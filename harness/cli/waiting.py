@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, TextIO
 
-from raftstorm.harness.run.budgets import AT_WORK
+from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
 
 ON_TERMINAL_S: Final = (1.0, 0.2)
 """Seconds until the line appears, and between updates."""
@@ -37,7 +37,7 @@ def _tell(what: str, stream: TextIO, ended: threading.Event) -> None:
     if ended.wait(first_s):
         return
     while True:
-        line = ", ".join(filter(None, [f"{what}: {time.monotonic() - began:.0f} s", AT_WORK.words()]))
+        line = ", ".join(filter(None, [f"{what}: {time.monotonic() - began:.0f} s", KEY_PROGRESS.words()]))
         print(f"\r{line}\x1b[K" if on_terminal else line, end="" if on_terminal else "\n", file=stream, flush=True)
         if ended.wait(every_s):
             break

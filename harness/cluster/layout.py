@@ -36,7 +36,7 @@ class Layout:
     client_port: int = CLIENT_PORT
     peer_port: int = PEER_PORT
     clock_rate: float = 1.0
-    """How many seconds the server's monotonic clock counts in a true second (harness/run/drift.py)."""
+    """How many seconds the server's monotonic clock counts in a true second (harness/run/config/clock_drift.py)."""
 
     @property
     def clock_file(self) -> str:

@@ -25,8 +25,8 @@ from raftstorm.harness.exploring.showing import shows
 from raftstorm.harness.exploring.tries import AsItWas, Trouble, Try, Walk
 from raftstorm.harness.nemesis.commands import Command
 from raftstorm.harness.nemesis.schedule import Timed, turned
-from raftstorm.harness.run.conductor import Conductor
-from raftstorm.harness.run.plan import Plan, plan_of
+from raftstorm.harness.run.config.plan import Plan, create_plan
+from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.simulation.copies import fork
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
 from raftstorm.harness.world.streams import Fork
@@ -62,7 +62,7 @@ class _World(VirtualWorld):
         self._fork(fork)
 
 
-class _Turning(Conductor):
+class _Turning(Coordinator):
     """Its drawn faults can still be replaced while they come."""
 
     _began_ns: int
@@ -134,7 +134,7 @@ class Player:
         self._left = list(walk.moments_ns)
         self._fork: tuple[int, int] | None = None
         """In a try: its moment and salt."""
-        self._simulation = Again(plan_of(walk.experiment, walk.script), self._before)
+        self._simulation = Again(create_plan(walk.experiment, walk.script), self._before)
 
     def play(self) -> None:
         self._tell(self._simulation.run())

@@ -14,7 +14,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.book import Book
 from raftstorm.harness.exploring.pool import Pool
 from raftstorm.harness.exploring.trial import Outcome, Trial
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 
 
 @dataclass

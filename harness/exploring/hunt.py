@@ -18,7 +18,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.exploring.book import FORMAT, Lines, check_format
 from raftstorm.harness.exploring.pool import Pool
 from raftstorm.harness.exploring.trial import Found, Outcome, Trial
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 
 
 class Hunting(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):

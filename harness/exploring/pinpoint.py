@@ -20,10 +20,10 @@ from raftstorm.harness.exploring.pool import Processes
 from raftstorm.harness.exploring.showing import Shown, first_shown, happened
 from raftstorm.harness.exploring.step import NS, Search, Stopped, answer
 from raftstorm.harness.exploring.tries import Answer, Answers, AsItWas, Trouble, Try, Walk
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.judge import stored_experiment
-from raftstorm.harness.run.plan import Plan, plan_of
-from raftstorm.harness.run.reading import read_schedule
+from raftstorm.harness.run.checking.stored_run import stored_experiment
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import read_schedule
+from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.results.curve import Curve, Point, Step
 from raftstorm.results.formats import written_by
 from raftstorm.results.store import RunFolder
@@ -71,7 +71,7 @@ def failed(folder: RunFolder) -> Failed:
     history = folder.history()
     shown = first_shown(run, verdict, history)
     assert shown is not None, "it is invalid"
-    return Failed(folder, run, plan_of(experiment, read_schedule(experiment)), history, shown)
+    return Failed(folder, run, create_plan(experiment, read_schedule(experiment)), history, shown)
 
 
 def _asked(folder: RunFolder, run: Mapping[str, Any]) -> Experiment:

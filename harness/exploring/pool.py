@@ -14,9 +14,9 @@ from multiprocessing.context import ForkServerContext
 from types import TracebackType
 from typing import Final, Generic, Protocol, Self, TypeVar
 
+from raftstorm.harness import node_loader
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.trial import Outcome, Trial, run_trial
-from raftstorm.harness.run import changed_node
 from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.run.tuning import tune_process
 
@@ -50,7 +50,10 @@ class Processes(Generic[Asked, Answered]):
     def __enter__(self) -> Self:
         if not self._here:
             self._executor = ProcessPoolExecutor(
-                self.jobs, mp_context=server_of_workers(), initializer=begin_worker, initargs=(changed_node.in_force(),)
+                self.jobs,
+                mp_context=server_of_workers(),
+                initializer=begin_worker,
+                initargs=(node_loader.active_node_source(),),
             )
         return self
 
@@ -116,7 +119,7 @@ def begin_worker(node_source: str | None = None) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     threading.Thread(target=_end_with_parent, daemon=True).start()
     if node_source is not None:
-        changed_node.bring_in(node_source)
+        node_loader.load_node_source(node_source)
 
 
 def _end_with_parent() -> None:

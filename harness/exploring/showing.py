@@ -13,8 +13,8 @@ from raftstorm.checkers.history import History, Operation, decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.exploring.trial import CHECKER_LIMIT_S, judge_simulated, traces_of
-from raftstorm.harness.run.budgets import budgets
-from raftstorm.harness.run.judge import simulation_result, workload_results
+from raftstorm.harness.run.checking.budgets import budgets
+from raftstorm.harness.run.checking.stored_run import simulation_result, workload_results
 from raftstorm.results.failure import Failure, failure
 
 if TYPE_CHECKING:

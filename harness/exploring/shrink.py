@@ -24,9 +24,9 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.exploring.ddmin import ddmin
 from raftstorm.harness.exploring.pool import Pool
 from raftstorm.harness.exploring.trial import Outcome, Trial, evidence_of, first_findings, judge_simulated
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.plan import Plan, node_names
-from raftstorm.harness.script import Script, ScriptedFault, replayed
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import Plan, node_names
+from raftstorm.harness.script import Script, ScriptedFault, script_from_history
 from raftstorm.results.failure import Failure
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ def failing(plan: Plan) -> Failing | None:
     if merge(result.verdict for result in results) is not Verdict.INVALID:
         return None
     begins_ns, ends_ns = _main_phase(simulated)
-    script = replayed(history, begins_ns=begins_ns, ends_ns=ends_ns, operations=True)
+    script = script_from_history(history, begins_ns=begins_ns, ends_ns=ends_ns, operations=True)
     scripted = msgspec.structs.replace(simulated.experiment, schedule=None, nemesis=script.kinds, swarm=False)
     return Failing(
         story=Story(scripted, script),

@@ -17,11 +17,11 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.experiment import Experiment, flags
-from raftstorm.harness.run.judge import course, judge_all
-from raftstorm.harness.run.plan import plan_of
-from raftstorm.harness.run.states import judged
-from raftstorm.harness.run.verdicts import told_anomalies, verdict_object
+from raftstorm.harness.run.checking.stored_run import incomplete_run_results, run_checkers
+from raftstorm.harness.run.checking.verdict_json import serialize_anomalies, verdict_object
+from raftstorm.harness.run.config.experiment import Experiment, to_flags
+from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.run.driver.final_states import compare_states
 from raftstorm.harness.script import Script
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.stored import with_causes
@@ -115,7 +115,7 @@ def _simulated(trial: Trial, seed: int) -> Outcome:
     from raftstorm.harness.simulation.simulate import simulate
 
     coverage = Coverage() if trial.coverage else None
-    simulated = simulate(plan_of(trial.experiment, trial.script), witness=coverage)
+    simulated = simulate(create_plan(trial.experiment, trial.script), witness=coverage)
     history = decode(b"".join(simulated.history))
     results = judge_simulated(simulated, history)
     verdict = merge(result.verdict for result in results)
@@ -137,8 +137,8 @@ def judge_simulated(simulated: Simulated, history: History) -> list[Result]:
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
     recording = Recording(history, traces_of(simulated), logs, experiment.nemesis)
     seen = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
-    results = judge_all(experiment, recording, seen, CHECKER_LIMIT_S, 1)
-    return results if simulated.states is None else [*results, judged(simulated.states)]
+    results = run_checkers(experiment, recording, seen, CHECKER_LIMIT_S, 1)
+    return results if simulated.states is None else [*results, compare_states(simulated.states)]
 
 
 def traces_of(simulated: Simulated) -> dict[str, list[dict[str, Any]]]:
@@ -153,7 +153,7 @@ def evidence_of(simulated: Simulated, history: History) -> Evidence:
 def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
     """The content of verdict.json, for a run that does not fit on the disk."""
     history = decode(b"".join(simulated.history))
-    results = judge_simulated(simulated, history) + course(None, simulated.interrupted)
+    results = judge_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
     verdict = verdict_object(results, history, simulated.experiment.nemesis)
     return with_causes(verdict, evidence_of(simulated, history)) | {
         "run": None,
@@ -167,7 +167,7 @@ def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
 def first_findings(results: Iterable[Result], evidence: Evidence | None = None) -> tuple[Found, ...]:
     """The first of each failure, of an invalid run. Without the evidence, causes are not looked for, and only the
     simulator names rules."""
-    verdict = {"verdict": Verdict.INVALID.value, "anomalies": told_anomalies(results)}
+    verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
     return found_in(verdict if evidence is None else with_causes(verdict, evidence))
 
 
@@ -196,4 +196,4 @@ def _effective(history: History) -> Counter[str]:
 
 def replay_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:
     """The command that repeats the run and stores it."""
-    return shlex.join(["raftstorm", "run", *flags(experiment, (*OWN, *left_out))])
+    return shlex.join(["raftstorm", "run", *to_flags(experiment, (*OWN, *left_out))])

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from raftstorm.harness.exploring.book import Lines
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
 from raftstorm.results.failure import Failure
 

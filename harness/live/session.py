@@ -15,7 +15,7 @@ from typing import IO, Final
 
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.live.visitor import Visitor
-from raftstorm.harness.run.experiment import Experiment, flags
+from raftstorm.harness.run.config.experiment import Experiment, to_flags
 
 OPEN_S: Final = 30.0
 
@@ -29,7 +29,7 @@ class Session:
         self.is_virtual = experiment.cluster == "sim"
         self._said: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - as long as the session
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "raftstorm", "run", *flags(experiment)],
+            [sys.executable, "-m", "raftstorm", "run", *to_flags(experiment)],
             stdin=subprocess.DEVNULL,
             stdout=self._said,
             stderr=subprocess.STDOUT,

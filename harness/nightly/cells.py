@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.exploring.trial import DEFAULTS
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.whole_run import planned
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
 
 MATRIX: Final = ("workload", "nemesis")
@@ -93,7 +93,7 @@ def _cell(name: str, options: Mapping[str, Any], folder: Path, runs: int, canary
         if value is not None and (not isinstance(value, int) or isinstance(value, bool) or value < least):
             raise BadInput(f"{option!r} takes a whole number from {least} on, not {value!r}")
     simulated = given.get("cluster") == "sim"
-    plan, _ = planned({**(DEFAULTS if simulated else {}), **given})
+    plan, _ = prepare_plan({**(DEFAULTS if simulated else {}), **given})
     return Cell(name, plan.experiment, plan.script, asked, seed, canary)
 
 

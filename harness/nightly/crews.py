@@ -16,7 +16,7 @@ from raftstorm.harness.nightly.plan import Run
 from raftstorm.harness.nightly.real import AT_ONCE, make_run
 from raftstorm.harness.nightly.simulated import simulate_run
 from raftstorm.harness.nightly.workers import Workers
-from raftstorm.harness.run.tested import tested
+from raftstorm.harness.run.provenance import identify_system
 from raftstorm.results.failure import Failure
 from raftstorm.results.night.record import Tested
 
@@ -48,7 +48,7 @@ class Crew(ABC):
         experiment = run.experiment
         key = (experiment.system, experiment.node_source)
         if key not in self._tested:
-            self._tested[key] = tested(experiment)
+            self._tested[key] = identify_system(experiment)
         return self._tested[key]
 
 

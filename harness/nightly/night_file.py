@@ -31,7 +31,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import check_names
 from raftstorm.harness.nightly import durations
 from raftstorm.harness.nightly.cells import Cell, cells
-from raftstorm.harness.run.experiment import OPTION_NAMES
+from raftstorm.harness.run.config.experiment import OPTION_NAMES
 from raftstorm.harness.toml_file import TomlFile, ended, read_toml
 
 T = TypeVar("T")

@@ -16,7 +16,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.trial import replay_command
 from raftstorm.harness.nightly.cells import Cell
 from raftstorm.harness.nightly.seeds import seed_of
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
 
 MOST_NAME: Final = 50

@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.harness.nightly.ending import Made, broken, judged
 from raftstorm.harness.nightly.plan import Run
-from raftstorm.harness.run.experiment import flags
+from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.results.errors import StoreError
 from raftstorm.results.night.record import Came, Ended, Tested
 from raftstorm.results.report.values import mapping, plain
@@ -48,7 +48,7 @@ def make_run(run: Run, tested: Tested, keeps_valid: bool, is_unwanted: Callable[
 
 def _start(run: Run, out: IO[bytes], said: IO[bytes]) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        [sys.executable, "-m", "raftstorm.harness.nightly.alone", "run", *flags(run.experiment), "--json"],
+        [sys.executable, "-m", "raftstorm.harness.nightly.alone", "run", *to_flags(run.experiment), "--json"],
         stdin=subprocess.DEVNULL,
         stdout=out,
         stderr=said,

@@ -12,14 +12,14 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.harness import node_loader
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.exploring.trial import replay_command, verdict_in_memory
 from raftstorm.harness.nightly.ending import Made, broken, judged
 from raftstorm.harness.nightly.plan import Run
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.judge import judge_run
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import Failure
 from raftstorm.results.night.record import Came, Ended, Tested
@@ -50,7 +50,7 @@ def _simulated(run: Run, tested: Tested, kept: Set[Failure]) -> Ended:
     _bring_in(run.experiment)
     from raftstorm.harness.simulation.simulate import simulate
 
-    verdict = verdict_in_memory(simulate(plan_of(run.experiment, run.script)))
+    verdict = verdict_in_memory(simulate(create_plan(run.experiment, run.script)))
     ended = judged(run, verdict, tested)
     if run.canary or ended.came is not Came.INVALID or {seen.failure for seen in ended.failures} <= kept:
         return ended
@@ -63,8 +63,8 @@ def _keep(run: Run, ended: Ended) -> Ended:
 
     try:
         folder = create(Path(run.experiment.results), run.folder.name)
-        record(plan_of(run.experiment, run.script), folder, command=replay_command(run.experiment))
-        judge_run(folder)
+        record(create_plan(run.experiment, run.script), folder, command=replay_command(run.experiment))
+        check_run(folder)
     except StoreError as error:
         return msgspec.structs.replace(ended, reason=f"not kept: {error}")
     return msgspec.structs.replace(ended, run=run.kept)
@@ -73,6 +73,6 @@ def _keep(run: Run, ended: Ended) -> Ended:
 def _bring_in(experiment: Experiment) -> None:
     """The node that the run is about. Raises BadInput."""
     source: Any = experiment.node_source and str(Path(experiment.node_source).resolve())
-    if changed_node.in_force() != source:
+    if node_loader.active_node_source() != source:
         _BROUGHT_IN.close()
-        _BROUGHT_IN.enter_context(changed_node.simulated(experiment))
+        _BROUGHT_IN.enter_context(node_loader.use_node_source(experiment))

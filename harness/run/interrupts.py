@@ -11,7 +11,7 @@ from typing import Any, Final
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
-def signals_here() -> tuple[signal.Signals, ...]:
+def catchable_signals() -> tuple[signal.Signals, ...]:
     """The signals that can be handled: all in the main thread, none elsewhere."""
     return SIGNALS if threading.current_thread() is threading.main_thread() else ()
 
@@ -34,7 +34,7 @@ def interruptible(say: Callable[[str], Any]) -> Iterator[Callable[[], bool]]:
 
 
 @contextmanager
-def ended_at_once() -> Iterator[None]:
+def abort_on_signal() -> Iterator[None]:
     """Both signals raise KeyboardInterrupt, so that everything is cleaned up."""
 
     def stop(number: int, frame: Any) -> None:
@@ -46,7 +46,7 @@ def ended_at_once() -> Iterator[None]:
 
 @contextmanager
 def _handled(handler: Callable[[int, Any], None]) -> Iterator[None]:
-    before = {number: signal.signal(number, handler) for number in signals_here()}
+    before = {number: signal.signal(number, handler) for number in catchable_signals()}
     try:
         yield
     finally:

@@ -13,7 +13,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.harness import plugins
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 
 
 def own_checkers(experiment: Experiment) -> list[Checker]:

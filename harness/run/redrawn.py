@@ -6,9 +6,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from raftstorm.harness.run.budgets import AT_WORK
+from raftstorm.harness.execution.real_runner import REFRESH_S
+from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
 from raftstorm.harness.run.progress import Display, Progress
-from raftstorm.harness.run.runner import REFRESH_S
 
 
 @contextmanager
@@ -18,7 +18,7 @@ def redrawn(progress: Progress, shown: Display) -> Iterator[None]:
 
     def redraw() -> None:
         while not ended.wait(REFRESH_S):
-            progress.note(AT_WORK.words())
+            progress.note(KEY_PROGRESS.words())
             shown.refresh()
 
     thread = threading.Thread(target=redraw, daemon=True)

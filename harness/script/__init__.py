@@ -9,9 +9,9 @@ The format is in docs/guides/schedules.md. Faults go to the nemesis as commands,
 `harness.generator.play` plays the operations.
 """
 
+from raftstorm.harness.script.from_history import script_from_history
 from raftstorm.harness.script.reading import Bounds, read_script
-from raftstorm.harness.script.replay import replayed
 from raftstorm.harness.script.timeline import Script, ScriptedFault
 from raftstorm.harness.script.writing import write_script
 
-__all__ = ["Bounds", "Script", "ScriptedFault", "read_script", "replayed", "write_script"]
+__all__ = ["Bounds", "Script", "ScriptedFault", "read_script", "script_from_history", "write_script"]

@@ -19,7 +19,7 @@ _SAID: Final = re.compile(
 )
 
 
-def said() -> str:
+def format_comment() -> str:
     """The comment's text, without the `#`."""
     return f"A schedule of format {FORMAT}, written by raftstorm {version('raftstorm')}"
 

@@ -21,10 +21,10 @@ from raftstorm.harness.nemesis.commands import MOST_LOAD, Begin, Load, Note, che
 from raftstorm.harness.nemesis.exact import check_names
 from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View
 from raftstorm.harness.script.format import check_format
-from raftstorm.harness.script.timeline import MAX, Said, Script, ScriptedFault
+from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
 from raftstorm.harness.toml_file import TomlFile, ended, read_toml
 
-MOST_MB: Final = 64
+MAX_MB: Final = 64
 """For a schedule: one from a long run has all of its operations."""
 _TABLES: Final = ("fault", "operation", "load", "note")
 _TIMES: Final = ("at", "for", "until")
@@ -87,7 +87,7 @@ def read_script(path: str, bounds: Bounds) -> Script:
 
 
 def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[_Heading]]]:
-    file = read_toml("The schedule", path, MOST_MB)
+    file = read_toml("The schedule", path, MAX_MB)
     check_format(file)
     try:
         check_names(file.content, _TABLES, str(file))
@@ -174,21 +174,21 @@ def _held(fault: ScriptedFault, nodes: Sequence[str]) -> Sequence[str]:
 # Loads and notes.
 
 
-def _load(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Said:
+def _load(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedCommand:
     with _told_with(heading):
         check_names(table, ("at", "per_second"), "a load")
         rate = table.get("per_second")
         if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MOST_LOAD):
             raise BadInput(f"'per_second' takes operations a second, 0 for none, or \"{MAX}\", not {rate!r}")
-        return Said(_moment(table, bounds), Load(None if isinstance(rate, str) else rate))
+        return TimedCommand(_moment(table, bounds), Load(None if isinstance(rate, str) else rate))
 
 
-def _note(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Said:
+def _note(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedCommand:
     with _told_with(heading):
         check_names(table, ("at", "text"), "a note")
         if not isinstance(table.get("text"), str):
             raise BadInput("it has no 'text'")
-        return Said(_moment(table, bounds), Note(table["text"]))
+        return TimedCommand(_moment(table, bounds), Note(table["text"]))
 
 
 def _moment(table: Mapping[str, Any], bounds: Bounds) -> float:

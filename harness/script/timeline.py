@@ -30,7 +30,7 @@ MAX: Final = "max"
 
 
 @dataclass(frozen=True)
-class Said:
+class TimedCommand:
     """A change of the load, or a note."""
 
     at_s: float
@@ -44,7 +44,7 @@ class Script:
 
     faults: tuple[ScriptedFault, ...] = ()
     operations: tuple[Invocation, ...] = ()
-    said: tuple[Said, ...] = ()
+    timed_commands: tuple[TimedCommand, ...] = ()
 
     @property
     def kinds(self) -> tuple[str, ...]:
@@ -59,7 +59,7 @@ class Script:
             for number, fault in enumerate(ordered, start=1)
             for timed in (Timed(fault.at_s, _begin(f"f{number}", fault)), Timed(fault.until_s, End(f"f{number}")))
         ]
-        commands += [Timed(said.at_s, said.command) for said in self.said]
+        commands += [Timed(said.at_s, said.command) for said in self.timed_commands]
         return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Begin)))
 
 

@@ -12,15 +12,15 @@ import msgspec
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
-from raftstorm.harness.script.format import said
-from raftstorm.harness.script.timeline import MAX, Said, Script, ScriptedFault
+from raftstorm.harness.script.format import format_comment
+from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
 
 
 def write_script(script: Script, *, head: Iterable[str] = ()) -> str:
     """The text of a file. `head`: lines of comment above the faults."""
     parts = [f"# {_one_line(line)}\n" for line in (*head, said())]
     parts += ["\n" + "".join(_fault_lines(fault)) for fault in script.faults]
-    parts += ["\n" + "".join(_said_lines(said)) for said in script.said]
+    parts += ["\n" + "".join(_said_lines(said)) for said in script.timed_commands]
     parts += ["\n" + "".join(_operation_lines(operation)) for operation in script.operations]
     return "".join(parts)
 
@@ -36,7 +36,7 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
         yield f"{name} = {toml(value)}\n"
 
 
-def _said_lines(said: Said) -> Iterator[str]:
+def _said_lines(said: TimedCommand) -> Iterator[str]:
     command = said.command
     yield "[[load]]\n" if isinstance(command, Load) else "[[note]]\n"
     yield f"at = {seconds_text(round(said.at_s * NS))}\n"

@@ -21,7 +21,7 @@ PID_FILE: Final = "server.pid"
 """Written by node-start into the folder of state: the pid, and the process's start time (in ticks since the machine
 started)."""
 PROGRAMS: Final = "programs"
-"""The folder, in that of code, with programs that a run brings (harness/run/own_server.py)."""
+"""The folder, in that of code, with programs that a run brings (harness/run/config/server_binary.py)."""
 
 
 async def start_server(node: Node, command: Sequence[str], *, environment: Mapping[str, str] | None = None) -> int:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.words import unknown
 from raftstorm.harness.nemesis.exact import role_of, roles
+from raftstorm.harness.run.steering.parser import unknown
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.post import Post
 from raftstorm.node_image.raft import EntryKind

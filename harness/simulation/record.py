@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.run.evidence import HISTORY, LOG, TRACE, noted
-from raftstorm.harness.run.plan import Plan
-from raftstorm.harness.run.tested import tested
+from raftstorm.harness.run.checking.completeness import HISTORY, LOG, TRACE, file_sizes
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.script import write_script
 from raftstorm.harness.simulation.messages import MessageLog
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Tick, simulate
@@ -76,10 +76,10 @@ def _run(plan: Plan, folder: RunFolder, simulated: Simulated, command: str) -> d
     return {
         "name": folder.name,
         "version": version("raftstorm"),
-        "tested": msgspec.to_builtins(tested(plan.experiment)),
+        "tested": msgspec.to_builtins(identify_system(plan.experiment)),
         "seed": plan.experiment.seed,
         "command": command,
-        "options": simulated.experiment.as_run(),
+        "options": simulated.experiment.stored_options(),
         "python": platform.python_version(),
         "created": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
         "engine": ENGINE,
@@ -90,7 +90,9 @@ def _run(plan: Plan, folder: RunFolder, simulated: Simulated, command: str) -> d
         "run_seconds": simulated.end / 1e9,
         **({} if simulated.interrupted is None else {"interrupted": msgspec.to_builtins(simulated.interrupted)}),
         **({} if simulated.states is None else {"states": msgspec.to_builtins(simulated.states)}),
-        "evidence": noted(folder, [HISTORY, *(f"nodes/{name}/{file}" for name in simulated.traces for file in FILES)]),
+        "evidence": file_sizes(
+            folder, [HISTORY, *(f"nodes/{name}/{file}" for name in simulated.traces for file in FILES)]
+        ),
         "simulation": {
             "asked": msgspec.to_builtins(plan.experiment),
             "digest": simulated.digest,

@@ -25,13 +25,19 @@ import msgspec
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.errors import CannotRun, HealFailed
 from raftstorm.harness.nemesis.commands import kinds_for
-from raftstorm.harness.run.conductor import LEADER_DEADLINE_S, Conductor, Interrupted, Stage, wait_leader
-from raftstorm.harness.run.evidence import Finding
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.monitor import Monitor
-from raftstorm.harness.run.plan import Plan
-from raftstorm.harness.run.recorder import MemoryRecorder
-from raftstorm.harness.run.states import States
+from raftstorm.harness.run.checking.completeness import Finding
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.coordinator import (
+    LEADER_DEADLINE_S,
+    Coordinator,
+    Environment,
+    Interrupted,
+    wait_leader,
+)
+from raftstorm.harness.run.driver.final_states import States
+from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.script import Script
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.capabilities import capabilities
@@ -118,7 +124,7 @@ class Simulation:
         self.outcome = Simulated(experiment, plan.script, drawn=_drawn(configs[names[0]], speed))
         self._tick = tick
         self._steered = steered
-        self.conductor: Conductor | None = None
+        self.conductor: Coordinator | None = None
         """Set from the main phase on."""
         self.recorder = MemoryRecorder(self._world.now)
         self._healed = False
@@ -150,10 +156,10 @@ class Simulation:
         watching = world.spawn(watch.run(), name="watch")
         with self._phase("waiting for a leader"):
             await wait_leader(world, monitor, LEADER_DEADLINE_S)
-        stage = Stage(world, system, cluster.nodes, capabilities(cluster))
-        by_hand = swarm.simulated(kinds_for(stage.able)) if self._steered else None
-        self.conductor = conductor = Conductor(self._plan, stage, monitor, self.recorder, self._phase, by_hand)
-        await conductor.conduct()
+        stage = Environment(world, system, cluster.nodes, capabilities(cluster))
+        by_hand = swarm.simulated(kinds_for(stage.capabilities)) if self._steered else None
+        self.conductor = conductor = Coordinator(self._plan, stage, monitor, self.recorder, self._phase, by_hand)
+        await conductor.run()
         if not conductor.caught_up:
             what = "not every node has caught up with what is committed, long after all faults ended"
             self._find("liveness", "everybody-catches-up", what)
@@ -209,8 +215,10 @@ class Simulation:
         if self.conductor is not None:
             outcome.interrupted = self.conductor.interrupted
             outcome.states = self.conductor.states
-            if self.conductor.chosen_s is not None:
-                outcome.experiment = msgspec.structs.replace(outcome.experiment, time_limit=self.conductor.chosen_s)
+            if self.conductor.stopped_after_s is not None:
+                outcome.experiment = msgspec.structs.replace(
+                    outcome.experiment, time_limit=self.conductor.stopped_after_s
+                )
         outcome.end = self._world.now()
         outcome.messages = self.cluster.network.sent
         outcome.steps = self.cluster.safety.steps

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.some_variants import SomeVariants
-from raftstorm.harness.run.drift import clock_rates
+from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.simulation.machine import DiskSpeed, Oscillator
 from raftstorm.harness.simulation.themes import ELECTION_TIMEOUTS_S, Theme
 from raftstorm.harness.workload import Workload

@@ -26,7 +26,8 @@ PROPERTIES: Final = {
     "members-differ": "same-log-same-state",
     "node-failed": "nodes-keep-running",
 }
-"""Kinds of anomaly of checkers/traces/, checkers/logs.py and harness/run/states.py -> the rule that is broken."""
+"""Kinds of anomaly of checkers/traces/, checkers/logs.py and harness/run/driver/final_states.py -> the rule that is
+broken."""
 _NUMBERS: Final = re.compile(r"n?\d+(\.\d+)?")
 _AT: Final = re.compile(r"at (\d+\.\d+) s: ")
 MOST_CHARACTERS: Final = 1200

@@ -7,7 +7,7 @@ from pathlib import Path
 from socket import inet_ntoa
 from typing import NamedTuple
 
-from raftstorm.harness.run.tcpdump import TRAFFIC
+from raftstorm.harness.execution.tcpdump import PCAP_FILE
 
 FILE_HEADER_BYTES = 24
 RECORD_HEADER_BYTES = 16
@@ -26,7 +26,7 @@ class Flow(NamedTuple):
 
 def flows_in(folder: Path) -> Counter[Flow]:
     """Whose TCP packets were kept, and how many. Records of "any" interface follow each other to the last byte."""
-    data, at, flows = (folder / TRAFFIC).read_bytes(), FILE_HEADER_BYTES, Counter[Flow]()
+    data, at, flows = (folder / PCAP_FILE).read_bytes(), FILE_HEADER_BYTES, Counter[Flow]()
     assert data[:4] == bytes.fromhex("d4c3b2a1")
     while at < len(data):
         length = int.from_bytes(data[at + 8 : at + 12], "little")

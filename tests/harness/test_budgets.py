@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.run import budgets as module
-from raftstorm.harness.run.budgets import FIRST, MANY, budgets
+from raftstorm.harness.run.checking import budgets as module
+from raftstorm.harness.run.checking.budgets import SAMPLE_SIZE, SAMPLE_THRESHOLD, budgets
 from tests.paths import ROOT
 
 BUSY = """
 import time
-from raftstorm.harness.run.budgets import budgets
+from raftstorm.harness.run.checking.budgets import budgets
 
 if __name__ == "__main__":
     with budgets(60, 1, jobs=2) as budget:
@@ -32,11 +32,11 @@ def test_several_processes_answer_in_order() -> None:
         assert list(budget().map(abs, [-3, 1, -2])) == [3, 1, 2]
 
 
-@pytest.mark.parametrize(("worth_s", "here"), [(0.0, FIRST), (3600.0, MANY)])
+@pytest.mark.parametrize(("worth_s", "here"), [(0.0, SAMPLE_SIZE), (3600.0, SAMPLE_THRESHOLD)])
 def test_many_keys_are_handed_over_where_it_pays(worth_s: float, here: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "WORTH_S", worth_s)
+    monkeypatch.setattr(module, "MIN_PARALLEL_KEY_S", worth_s)
     with budgets(60, 1, jobs=2) as budget:
-        processes = list(budget().map(process_of, range(MANY)))
+        processes = list(budget().map(process_of, range(SAMPLE_THRESHOLD)))
     assert processes.count(os.getpid()) == here
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from raftstorm.harness.cli import main
 from raftstorm.harness.cli.run import run
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.systems.raft import SYSTEM
 
 OWN = """
@@ -81,4 +81,4 @@ def test_where_a_bug_is_looked_for_is_a_run_that_can_be_made() -> None:
         words = [word for name, value in bug.found_by.items() for word in (f"--{name}", value)]
         given = run.make_context("run", words).params
         options = {name: given[name.replace("-", "_")] for name in bug.found_by}
-        assert isinstance(build({}, {**options, "bug": bug.name}), Experiment)
+        assert isinstance(build_experiment({}, {**options, "bug": bug.name}), Experiment)

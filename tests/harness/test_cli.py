@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import pytest
 
-from raftstorm.harness.run.plan import Plan
+from raftstorm.harness.run.config.plan import Plan
 from tests.command import command
 from tests.paths import ROOT
 
@@ -117,7 +117,7 @@ def test_a_series_that_is_cut_short(
         told = {"verdict": word, "run": "r", "seed": plan.experiment.seed, "seconds": 1, "operations": {"total": 1}}
         return told | {"interrupted": early}, early is not None
 
-    monkeypatch.setattr("raftstorm.harness.run.whole_run.record_and_judge", record_and_judge)
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", record_and_judge)
     assert command("run", "--runs", "3", "--seed", "7", "--name", "some", "--json") == code
     out, err = capsys.readouterr()
     said = json.loads(out.strip().splitlines()[-1])

@@ -19,7 +19,7 @@ from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.cluster.layout import Layout
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.run.drift import clock_rates, prove_drift
+from raftstorm.harness.run.config.clock_drift import clock_rates, verify_drift
 from raftstorm.harness.system import Status
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -92,7 +92,7 @@ def proven(wanted: float, rates: Mapping[str, float]) -> Mapping[str, float]:
     control: Any = None
     node = Node("n1", "127.0.0.1", 8000, "10.0.0.1:7000", control, Layout(clock_rate=wanted))
     world = VirtualWorld()
-    return world.run(prove_drift(world, system, [node]))
+    return world.run(verify_drift(world, system, [node]))
 
 
 @pytest.mark.parametrize("rate", [0.5, 0.95, 0.99, 1.01, 1.3])

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.judge import judge_run
+from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.results.store import RunFolder
 from tests.command import command
 
@@ -70,7 +70,7 @@ TRACE = "nodes/n2/trace.jsonl"
 
 
 def test_what_is_whole_is_valid(folder: RunFolder) -> None:
-    verdict = judge_run(folder)
+    verdict = check_run(folder)
     assert verdict["verdict"] == "valid"
     assert "evidence" not in [result["checker"] for result in verdict["checkers"]]
 
@@ -79,7 +79,7 @@ def test_what_is_whole_is_valid(folder: RunFolder) -> None:
 def test_a_line_is_whole_without_its_newline(folder: RunFolder, file: str) -> None:
     path = folder.path / file
     path.write_bytes(path.read_bytes().removesuffix(b"\n"))
-    assert judge_run(folder)["verdict"] == "valid"
+    assert check_run(folder)["verdict"] == "valid"
 
 
 def test_a_system_without_traces_lacks_none(whole: Path, tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ def test_a_system_without_traces_lacks_none(whole: Path, tmp_path: Path) -> None
     change(folder, lambda run: (run.pop("evidence"), run["options"].update(system="etcd")))
     for trace in folder.path.glob("nodes/*/trace.jsonl"):
         remove(trace)
-    assert judge_run(folder)["verdict"] == "valid"
+    assert check_run(folder)["verdict"] == "valid"
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_a_system_without_traces_lacks_none(whole: Path, tmp_path: Path) -> None
 )
 def test_what_is_missing_is_named(folder: RunFolder, file: str, harm: Callable[[Path], object], named: str) -> None:
     harm(folder.path / file)
-    verdict = judge_run(folder)
+    verdict = check_run(folder)
     (reason,) = [result["reason"] for result in verdict["checkers"] if result["checker"] == "evidence"]
     assert verdict["verdict"] == "unknown"
     assert named in reason
@@ -121,7 +121,7 @@ def test_what_is_missing_is_named(folder: RunFolder, file: str, harm: Callable[[
 )
 def test_what_run_json_lost(folder: RunFolder, member: str, named: str) -> None:
     change(folder, lambda run: run.pop(member))
-    verdict = judge_run(folder)
+    verdict = check_run(folder)
     assert verdict["verdict"] == "unknown"
     assert named in [result["reason"] for result in verdict["checkers"] if result["checker"] == "evidence"]
 
@@ -132,7 +132,7 @@ def test_a_broken_promise_is_seen_all_the_same(folder: RunFolder) -> None:
         trace.write_text("".join(json.dumps(record) + "\n" for record in records))
     remove(folder.path / "nodes/n3/trace.jsonl")
     remove(folder.history_path)
-    verdict = judge_run(folder)
+    verdict = check_run(folder)
     assert verdict["verdict"] == "invalid"
     assert "two-leaders" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
 
@@ -150,7 +150,7 @@ def test_a_run_that_never_began(tmp_path: Path) -> None:
     folder = RunFolder(tmp_path)
     folder.save_run({"phases": [], "trouble": "No engine answers."})
     with pytest.raises(BadInput, match=r"never began, so there is nothing to judge: No engine answers\."):
-        judge_run(folder)
+        check_run(folder)
 
 
 @pytest.mark.parametrize("run", [{"phases": 3}, {"nodes": ["n1"]}, {"run_seconds": "long"}, {"options": []}])
@@ -159,4 +159,4 @@ def test_a_run_json_of_something_else(tmp_path: Path, run: dict[str, Any]) -> No
     folder.save_run(run)
     folder.history_path.write_bytes(b"")
     with pytest.raises(BadInput, match=r"run\.json"):
-        judge_run(folder)
+        check_run(folder)

@@ -11,9 +11,9 @@ import pytest
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.lacks import left_out_of_all
-from raftstorm.harness.run.places import needs_frail_disks
-from raftstorm.harness.run.reading import build, load_file, read_plan
+from raftstorm.harness.run.config.backends import needs_faulty_disks
+from raftstorm.harness.run.config.limitations import skipped_faults
+from raftstorm.harness.run.config.loading import build_experiment, load_file, read_plan
 
 EVERY_KIND = {
     "clock",
@@ -33,33 +33,33 @@ EVERY_KIND = {
 
 def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse, "is_missing", lambda: False)
-    experiment = build()
+    experiment = build_experiment()
     assert experiment.workload == ("register", "follower-reads")
     assert set(experiment.nemesis) == {"partition", "kill", "pause", "clock"}
-    assert set(build({"nemesis": "all"}).nemesis) == EVERY_KIND
-    simulated = build({"cluster": "sim"})
+    assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND
+    simulated = build_experiment({"cluster": "sim"})
     assert simulated.swarm
-    assert simulated.nemesis == build({"cluster": "sim", "nemesis": "all"}).nemesis
+    assert simulated.nemesis == build_experiment({"cluster": "sim", "nemesis": "all"}).nemesis
     assert set(simulated.nemesis) == EVERY_KIND - {"cpu", "memory"}
     assert (experiment.nodes, experiment.processes, experiment.time_limit) == (5, 10, 30.0)
 
 
 def test_without_fuse_power_and_disk_faults_are_left_out_or_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse, "is_missing", lambda: True)
-    everything = build({"nemesis": "all"})
+    everything = build_experiment({"nemesis": "all"})
     assert set(everything.nemesis) == EVERY_KIND - {"disk", "power"}
-    assert left_out_of_all(everything) == ("disk", "power")
-    assert left_out_of_all(build({"nemesis": "kill"})) == ()
-    assert not needs_frail_disks(everything.nemesis)
+    assert skipped_faults(everything) == ("disk", "power")
+    assert skipped_faults(build_experiment({"nemesis": "kill"})) == ()
+    assert not needs_faulty_disks(everything.nemesis)
     with pytest.raises(BadInput, match=r"--cluster docker cannot do power faults here: there is no /dev/fuse on this"):
-        build({"nemesis": "kill,power"})
-    assert "power" in build({"cluster": "sim"}).nemesis
+        build_experiment({"nemesis": "kill,power"})
+    assert "power" in build_experiment({"cluster": "sim"}).nemesis
 
 
 def test_disks_can_fail_where_that_is_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse, "is_missing", lambda: False)
-    assert [needs_frail_disks(kinds) for kinds in (("kill",), ("power",), ("disk", "kill"))] == [False, True, True]
-    assert left_out_of_all(build({"nemesis": "all"})) == ()
+    assert [needs_faulty_disks(kinds) for kinds in (("kill",), ("power",), ("disk", "kill"))] == [False, True, True]
+    assert skipped_faults(build_experiment({"nemesis": "all"})) == ()
 
 
 def test_where_fuse_is_looked_for(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,23 +72,23 @@ def test_where_fuse_is_looked_for(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_flags_win_over_the_file(tmp_path: Path) -> None:
     file = tmp_path / "nightly.toml"
     file.write_text('workload = ["register"]\ntime_limit = 120\nnodes = 3\n')
-    experiment = build(load_file(str(file)), {"nodes": 7})
+    experiment = build_experiment(load_file(str(file)), {"nodes": 7})
     assert (experiment.workload, experiment.time_limit, experiment.nodes) == (("register",), 120.0, 7)
 
 
 def test_all_workloads_are_those_that_the_system_can_run() -> None:
     """But the one that shows what no lock can promise."""
-    assert build({"workload": "all"}).workload == tuple(
+    assert build_experiment({"workload": "all"}).workload == tuple(
         name for name in plugins.names("workload") if name not in ("mutex", "watch", "stream")
     )
-    of_etcd = build({"workload": "all", "system": "etcd"}).workload
+    of_etcd = build_experiment({"workload": "all", "system": "etcd"}).workload
     assert {"register", "leases", "append", "watch"} <= set(of_etcd)
     assert not {"queue", "counter", "sessions", "mutex"} & set(of_etcd)
 
 
 @pytest.mark.parametrize(("asked", "kinds"), [("none", ()), ("kill,pause,kill", ("kill", "pause"))])
 def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
-    assert build({"nemesis": asked}).nemesis == kinds
+    assert build_experiment({"nemesis": asked}).nemesis == kinds
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
 )
 def test_what_cannot_work(options: dict[str, Any], sentence: str) -> None:
     with pytest.raises(BadInput, match=sentence):
-        build(options)
+        build_experiment(options)
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_a_run_with_drift_has_no_clock_faults_but_in_the_simulator() -> None:
     drifting = read_plan({"drift": 5, "seed": 3})
     assert set(drifting.experiment.nemesis) == {"partition", "kill", "pause"}
     assert sorted(drifting.clock_rates.values()) == [0.95, 0.95, 1.05, 1.05, 1.05]
-    assert build({"drift": 30, "drift-bound": 50}).system_options["config"] == {"clock_drift_bound": 0.5}
+    assert build_experiment({"drift": 30, "drift-bound": 50}).system_options["config"] == {"clock_drift_bound": 0.5}
     assert read_plan({"drift": 5, "nemesis": "clock", "cluster": "sim"}).clock_rates == {}
     assert read_plan({"drift": 0, "nemesis": "clock"}).clock_rates == {}
 
@@ -168,9 +168,9 @@ def test_a_system_whose_members_cannot_change(monkeypatch: pytest.MonkeyPatch) -
     fixed, load = SimpleNamespace(lacks={}), plugins.load
     monkeypatch.setattr(plugins, "load", lambda kind, name: fixed if kind == "system" else load(kind, name))
     monkeypatch.setattr(fuse, "is_missing", lambda: False)
-    assert set(build({"nemesis": "all"}).nemesis) == EVERY_KIND - {"membership"}
+    assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND - {"membership"}
     with pytest.raises(BadInput, match="--system raft cannot do membership faults: it offers no way to change its"):
-        build({"nemesis": "membership"})
+        build_experiment({"nemesis": "membership"})
 
 
 @pytest.mark.parametrize(
@@ -181,5 +181,5 @@ def test_leases_last_as_long_as_clocks_keep_to_what_nodes_expect(
     drift: float | None, bound: float | None, share: float | None
 ) -> None:
     """Beyond that nothing is said of their time: 1 / 1.11 is just above nine tenths."""
-    experiment = build({"cluster": "sim", "drift": drift, "drift-bound": bound})
+    experiment = build_experiment({"cluster": "sim", "drift": drift, "drift-bound": bound})
     assert experiment.workload_options.lease_share == (None if share is None else pytest.approx(share))

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.run.monitor import Monitor
+from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.system import Status
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory import make_nodes

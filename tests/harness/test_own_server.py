@@ -11,8 +11,8 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.own_server import demands_of, packages_of
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.config.server_binary import remaining_prerequisites, required_packages
 from tests.harness.own_server import check
 
 needs_etcd = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)")
@@ -40,10 +40,10 @@ def test_what_cannot_work_is_refused(options: dict[str, str], sentence: str, tmp
 def test_nodes_need_what_a_run_does_not_bring() -> None:
     system = plugins.load("system", "etcd")
     demands = {**system.demands(), "tar": "command -v tar"}
-    assert list(packages_of(system, own_server=False)) == ["etcd-server"]
-    assert list(packages_of(system, own_server=True)) == []
-    assert demands_of(system, demands, own_server=False) == demands
-    assert list(demands_of(system, demands, own_server=True)) == ["tar"]
+    assert list(required_packages(system, own_server=False)) == ["etcd-server"]
+    assert list(required_packages(system, own_server=True)) == []
+    assert remaining_prerequisites(system, demands, own_server=False) == demands
+    assert list(remaining_prerequisites(system, demands, own_server=True)) == ["tar"]
 
 
 @needs_etcd

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.cluster.docker import engine
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.run.deploy import AUTO, _check_limits, chosen_cluster
+from raftstorm.harness.execution.deploy import AUTO, _check_limits, choose_backend
 
 
 class Engine:
@@ -19,7 +19,7 @@ class Engine:
 
 def test_docker_where_an_engine_answers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "connect", Engine)
-    assert chosen_cluster(AUTO) == ("docker", "")
+    assert choose_backend(AUTO) == ("docker", "")
 
 
 def test_local_processes_where_none_does(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -27,14 +27,14 @@ def test_local_processes_where_none_does(monkeypatch: pytest.MonkeyPatch) -> Non
         raise CannotRun("No Docker engine answers at x: install one.")
 
     monkeypatch.setattr(engine, "connect", connect)
-    cluster, sentence = chosen_cluster(AUTO)
+    cluster, sentence = choose_backend(AUTO)
     assert cluster == "local"
     assert sentence == (
         "No Docker engine answers at x: install one. Nodes are local processes instead (--cluster local)."
     )
-    assert chosen_cluster(AUTO, image="mine") == ("docker", ""), "who names an image means containers"
-    assert chosen_cluster("sim") == ("sim", "")
-    assert chosen_cluster("nonsense") == ("nonsense", "")
+    assert choose_backend(AUTO, image="mine") == ("docker", ""), "who names an image means containers"
+    assert choose_backend("sim") == ("sim", "")
+    assert choose_backend("nonsense") == ("nonsense", "")
 
 
 def test_faults_that_take_limits_where_the_engine_has_none() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.run.states import PATIENCE_S, judged, states_at_the_end
+from raftstorm.harness.run.driver.final_states import CONVERGENCE_TIMEOUT_S, collect_final_states, compare_states
 from raftstorm.harness.system import Held
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory import make_nodes
@@ -40,14 +40,14 @@ def held(applied: int, revision: int) -> dict[str, Held]:
 def test_only_the_same_index_can_be_compared(
     states: list[Mapping[str, Held] | None], verdict: Verdict, says: str
 ) -> None:
-    result = judged({node.name: state for node, state in zip(NODES, states, strict=True)})
+    result = compare_states({node.name: state for node, state in zip(NODES, states, strict=True)})
     assert result.verdict is verdict
     assert says in " ".join([result.reason or "", *(anomaly.text for anomaly in result.anomalies)])
 
 
 def test_what_is_the_same_is_not_named() -> None:
     told = [{"the log": Held(9, {"values": "5f", "objects": objects})} for objects in ("08", "77", "08")]
-    [anomaly] = judged({node.name: state for node, state in zip(NODES, told, strict=True)}).anomalies
+    [anomaly] = compare_states({node.name: state for node, state in zip(NODES, told, strict=True)}).anomalies
     assert anomaly.text.endswith("held different things: n1, n3 have objects 08; n2 has objects 77")
 
 
@@ -62,12 +62,12 @@ class Settling:
         return held(8, 4) if late else held(9, 5)
 
 
-@pytest.mark.parametrize(("after_s", "verdict"), [(1.0, Verdict.VALID), (2 * PATIENCE_S, Verdict.UNKNOWN)])
+@pytest.mark.parametrize(("after_s", "verdict"), [(1.0, Verdict.VALID), (2 * CONVERGENCE_TIMEOUT_S, Verdict.UNKNOWN)])
 def test_members_have_time_to_get_there(after_s: float, verdict: Verdict) -> None:
     world = VirtualWorld()
-    states = world.run(states_at_the_end(world, Settling(after_s), NODES))
-    assert judged(states).verdict is verdict
-    assert min(after_s, PATIENCE_S) <= world.now() / 1e9 < min(after_s, PATIENCE_S) + 1
+    states = world.run(collect_final_states(world, Settling(after_s), NODES))
+    assert compare_states(states).verdict is verdict
+    assert min(after_s, CONVERGENCE_TIMEOUT_S) <= world.now() / 1e9 < min(after_s, CONVERGENCE_TIMEOUT_S) + 1
 
 
 class Silent:
@@ -86,6 +86,6 @@ class Silent:
 )
 def test_where_nobody_has_anything_to_tell_nothing_is_compared(answers: Any, compared: bool) -> None:
     world = VirtualWorld()
-    states = world.run(states_at_the_end(world, Silent(*answers), NODES))
+    states = world.run(collect_final_states(world, Silent(*answers), NODES))
     assert (states is not None) is compared
-    assert states is None or judged(states).verdict is Verdict.UNKNOWN
+    assert states is None or compare_states(states).verdict is Verdict.UNKNOWN

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.tested import tested as what_is_tested
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.provenance import identify_system as what_is_tested
 from raftstorm.results.night.record import Tested
 from raftstorm.results.night.versions import version as version_of
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.reading import load_file
+from raftstorm.harness.run.config.loading import load_file
 from raftstorm.harness.toml_file import MB, MOST_PARTS, read_toml
 
 TEXT = '# Größe\r\nname = "größer"\r\n\r\n[[host]]\r\naddress = "1.2.3.4"\r\n'

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.cli import waiting as module
 from raftstorm.harness.cli.waiting import waiting
-from raftstorm.harness.run.budgets import budgets
+from raftstorm.harness.run.checking.budgets import budgets
 
 
 class Stream(io.StringIO):

@@ -17,7 +17,7 @@ import msgspec
 import pytest
 
 from raftstorm.harness.cli.app import cli
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 
 INTERFACES = {path.parent.name: json.loads(path.read_text()) for path in Path(__file__).parent.glob("*/interface.json")}
 pytestmark = pytest.mark.parametrize("released", INTERFACES.values(), ids=INTERFACES)

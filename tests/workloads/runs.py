@@ -10,8 +10,8 @@ from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.judge import judge_one
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import generator as gen
-from raftstorm.harness.run.interpreter import Interpreter
-from raftstorm.harness.run.recorder import Recorder
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.workload import Workload, WorkloadOptions
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory import MemorySystem, make_nodes

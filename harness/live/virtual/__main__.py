@@ -11,12 +11,12 @@ from pathlib import Path
 
 import msgspec
 
+from raftstorm.harness import node_loader
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.virtual.line import Line, Wanted
 from raftstorm.harness.live.virtual.past import Moment
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.plan import plan_of
-from raftstorm.harness.run.reading import read_schedule
+from raftstorm.harness.run.config.loading import read_schedule
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.tuning import tune_process
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder
@@ -39,13 +39,13 @@ def _play(wanted: Wanted, line: Line) -> None:
     """Raises StoreError where the run cannot be kept, and BadInput for a changed node that cannot be simulated."""
     folder, experiment = RunFolder(Path(wanted.folder)), wanted.experiment
     if experiment.node_source is not None:
-        changed_node.bring_in(experiment.node_source)
+        node_loader.load_node_source(experiment.node_source)
     from raftstorm.harness.live.virtual.player import Player  # with the node that is in force now
     from raftstorm.harness.simulation.record import keep
 
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
-    plan = plan_of(experiment, read_schedule(experiment))
+    plan = create_plan(experiment, read_schedule(experiment))
     begun = folder.run()
 
     def note(moments: Sequence[Moment], now_ns: int) -> None:

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live import words as said
 from raftstorm.harness.live.virtual.clock import StandingWorld
 from raftstorm.harness.live.virtual.until import CONDITIONS, Sight
+from raftstorm.harness.run.steering import parser as said
 from raftstorm.harness.world.virtual import NS
 
 MOST_S: Final = 600.0

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.harness.live.virtual.past import Way
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 
 
 class Wanted(msgspec.Struct, frozen=True):

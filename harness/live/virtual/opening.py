@@ -13,7 +13,7 @@ from raftstorm.checkers.wording import plainly
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.virtual.line import Wanted
 from raftstorm.harness.live.virtual.past import NEVER, Moment, Way
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.errors import StoreError
 from raftstorm.results.formats import written_by
 from raftstorm.results.store import RunFolder

@@ -13,15 +13,15 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.live import words as said
-from raftstorm.harness.live.steering import Steering, status_answer
 from raftstorm.harness.live.virtual import sights
 from raftstorm.harness.live.virtual.clock import StandingWorld
 from raftstorm.harness.live.virtual.course import Answer, Course, Courses, later
 from raftstorm.harness.live.virtual.line import Line
 from raftstorm.harness.live.virtual.past import NEVER, Moment, Past, Way
 from raftstorm.harness.live.virtual.until import Sight
-from raftstorm.harness.run.plan import Plan
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.steering import parser as said
+from raftstorm.harness.run.steering.controller import Steering, status_answer
 from raftstorm.harness.simulation.guest import Guest
 from raftstorm.harness.simulation.post import Post
 from raftstorm.harness.simulation.simulate import Simulation

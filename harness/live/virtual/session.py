@@ -22,9 +22,9 @@ from raftstorm.harness.live.attendance import until_deserted
 from raftstorm.harness.live.door import Door
 from raftstorm.harness.live.virtual.line import Wanted
 from raftstorm.harness.live.virtual.opening import stored_run
-from raftstorm.harness.run.plan import Plan
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Display, Progress
-from raftstorm.harness.run.tested import tested
+from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.script import write_script
 from raftstorm.results.store import RunFolder
 
@@ -33,7 +33,7 @@ MOST_BYTES: Final = 64 * 1024 * 1024
 
 
 class VirtualSession:
-    """In the place of a `Runner` (harness/run/runner.py), where the nodes are simulated."""
+    """In the place of a `Runner` (harness/execution/real_runner.py), where the nodes are simulated."""
 
     def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, shown: Display, door: Door) -> None:
         self._plan = plan
@@ -98,11 +98,11 @@ class VirtualSession:
             {
                 "name": self._folder.name,
                 "version": version("raftstorm"),
-                "tested": msgspec.to_builtins(tested(experiment)),
+                "tested": msgspec.to_builtins(identify_system(experiment)),
                 "created": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
                 "seed": experiment.seed,
                 "command": command,
-                "options": experiment.as_run(),
+                "options": experiment.stored_options(),
                 "python": platform.python_version(),
                 "phases": [],
             }

@@ -36,8 +36,8 @@ from raftstorm.harness.cluster.local import folders, frail
 from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.cluster.local.marks import marked
 from raftstorm.harness.nemesis.fault import Injection, View
-from raftstorm.harness.run.monitor import Monitor
-from raftstorm.harness.run.places import CLUSTERS
+from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
+from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.session import lacking
 from raftstorm.harness.simulation.capabilities import capabilities as simulated
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
@@ -226,7 +226,7 @@ def on_hosts(check: Check) -> None:
         before = machines.states()
         name = f"test-conformance-{uuid4().hex[:8]}"
         inventory = read_inventory(machines.inventory())
-        asyncio.run(_check(_on_processes(HostsCluster(name, inventory, needs=CLUSTERS["ssh"])), check))
+        asyncio.run(_check(_on_processes(HostsCluster(name, inventory, needs=BACKEND_CAPABILITIES["ssh"])), check))
         changes = machines.changes(before)
         assert not changes, changes
 

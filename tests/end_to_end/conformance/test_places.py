@@ -20,7 +20,7 @@ from raftstorm.harness.cluster.local import frail
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.some_variants import SomeVariants, possible
-from raftstorm.harness.run.places import CLUSTERS, offered, some_variants
+from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, available_capabilities, limited_variants
 from tests.end_to_end.conformance import checks
 from tests.end_to_end.conformance.sites import PLACES, Check, Site, on_local, on_one_local
 
@@ -46,9 +46,10 @@ MARKS = {
 
 def kinds_of(place: str) -> dict[str, FaultKind]:
     kinds = possible(
-        load_kinds(plugins.names("fault")), some_variants(place, frail_disks=place == "docker" or not frail.why_not())
+        load_kinds(plugins.names("fault")),
+        limited_variants(place, frail_disks=place == "docker" or not frail.why_not()),
     )
-    return {name: kind for name, kind in kinds.items() if kind.needs in offered(place)}
+    return {name: kind for name, kind in kinds.items() if kind.needs in available_capabilities(place)}
 
 
 def in_turn(*checks: Check) -> Check:
@@ -64,7 +65,7 @@ def in_turn(*checks: Check) -> Check:
 def cases() -> Iterator[object]:
     for place in PLACES:
         marks = MARKS.get(place, [])
-        claimed = tuple(name for name in offered(place) if place != "local" or name != "power")
+        claimed = tuple(name for name in available_capabilities(place) if place != "local" or name != "power")
         yield pytest.param(
             place, in_turn(checks.starts, checks.offers(claimed)), id=f"{place}: what it claims", marks=marks
         )
@@ -99,8 +100,10 @@ def test_a_few_variants_with_every_word() -> None:
 
 
 def test_places_are_those_of_the_command() -> None:
-    assert set(PLACES) <= set(CLUSTERS)
-    assert {claim for claims in CLUSTERS.values() for claim in claims} <= set(Capabilities.__dataclass_fields__)
+    assert set(PLACES) <= set(BACKEND_CAPABILITIES)
+    assert {claim for claims in BACKEND_CAPABILITIES.values() for claim in claims} <= set(
+        Capabilities.__dataclass_fields__
+    )
 
 
 @pytest.fixture(scope="module")

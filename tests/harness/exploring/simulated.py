@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.trial import DEFAULTS, Found, Outcome, Trial, run_trial
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import build_experiment
 
 BUGGY: Final = {"bug": "short-majority"}
 """Two of five elect a leader: most seeds show it."""
@@ -17,7 +17,7 @@ FOUND: Final = Found("simulation", "safety", "at 1.000 s: election safety: n1 an
 
 
 def experiment(**options: Any) -> Experiment:
-    return build(
+    return build_experiment(
         DEFAULTS,
         {"seed": 1, "workload": "register,follower-reads"}
         | {name.replace("_", "-"): value for name, value in options.items()},

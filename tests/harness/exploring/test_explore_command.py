@@ -14,7 +14,7 @@ import pytest
 from raftstorm.harness.exploring.book import open_book
 from raftstorm.harness.exploring.pool import Pool, interruptible
 from raftstorm.harness.exploring.trial import Trial
-from raftstorm.harness.run.judge import stored_experiment
+from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.results.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.simulated import experiment, outcome

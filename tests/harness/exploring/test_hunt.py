@@ -16,8 +16,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.hunt import Hunt, Hunting, Record, Row, told
 from raftstorm.harness.exploring.pool import Pool
 from raftstorm.harness.exploring.trial import Outcome, Trial
-from raftstorm.harness.run.plan import Plan
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.simulated import experiment, outcome
@@ -181,7 +181,7 @@ def test_on_docker_runs_are_made_one_after_another(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     runs = FakeRuns()
-    monkeypatch.setattr("raftstorm.harness.run.whole_run.record_and_judge", runs)
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", runs)
     assert hunt_command("forget-vote", "--cluster", "docker", "--runs-per-bug", "3", "--json") == 0
     said = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert runs.made == [("forget-vote", 1, "docker"), ("forget-vote", 2, "docker")] + [
@@ -198,7 +198,7 @@ def test_a_run_on_docker_that_was_interrupted_ends_the_hunt(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     runs = FakeRuns(interrupted_at=1)
-    monkeypatch.setattr("raftstorm.harness.run.whole_run.record_and_judge", runs)
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", runs)
     assert hunt_command("forget-vote", "--cluster", "docker") == 2
     assert len(runs.made) == 1
     assert "interrupted: " in capsys.readouterr().err
@@ -208,7 +208,7 @@ def test_what_only_simulations_show_is_not_hunted_on_docker_unless_it_is_named(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     runs = FakeRuns()
-    monkeypatch.setattr("raftstorm.harness.run.whole_run.record_and_judge", runs)
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", runs)
     hunt_command("--cluster", "docker", "--runs-per-bug", "1")
     made = {bug for bug, _, _ in runs.made}
     assert {"forget-vote", None} <= made
@@ -216,7 +216,7 @@ def test_what_only_simulations_show_is_not_hunted_on_docker_unless_it_is_named(
 
 
 def test_the_outcome_of_a_run_on_docker(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftstorm.harness.run.whole_run.record_and_judge", FakeRuns())
-    made = DockerWork(lambda text: None)(Trial(build({"seed": 5, "bug": "forget-vote"}), 4))
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", FakeRuns())
+    made = DockerWork(lambda text: None)(Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
     assert (made.number, made.seed, made.verdict, made.findings) == (4, 5, Verdict.UNKNOWN, ())
     assert made.faults == {"kill": 2}

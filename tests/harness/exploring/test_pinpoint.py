@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from raftstorm.harness.exploring.again import Again
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.world.streams import Fork
 from raftstorm.results.curve import Curve, read_curve
@@ -46,7 +46,7 @@ def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
     """To the last bit: of faults that have begun, that are still to come, and that all end at once."""
     options = {"time_limit": 4.0, "nemesis": "kill,partition,clock,packets,restart", "nemesis_interval": 1.0}
     asked = experiment(seed=1, workload="register", swarm=False, nodes=3, rate=20.0, **options)
-    known = simulate(plan_of(msgspec.structs.replace(asked, fork=(f"{at_s}:7",))))
+    known = simulate(create_plan(msgspec.structs.replace(asked, fork=(f"{at_s}:7",))))
     turned: list[int] = []
 
     def before(due_ns: int) -> None:
@@ -54,8 +54,8 @@ def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
             turned.append(due_ns)
             again.turn(Fork(at_s, 7))
 
-    again = Again(plan_of(asked), before)
-    assert again.run().digest == known.digest != simulate(plan_of(asked)).digest
+    again = Again(create_plan(asked), before)
+    assert again.run().digest == known.digest != simulate(create_plan(asked)).digest
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,7 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.exploring.pool import Pool
 from raftstorm.harness.exploring.shrink import Failing, Shrinker, Story, cut, failing, on_nodes
 from raftstorm.harness.exploring.trial import Found, Outcome, Trial, replay_command, run_trial
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import Script, ScriptedFault
 from raftstorm.results.store import RunFolder
 from tests.command import command
@@ -157,14 +157,14 @@ def test_a_story_on_fewer_nodes() -> None:
 def test_a_script_of_a_failure_fails_in_the_same_way() -> None:
     """Most do: what is not written down, as when a message was lost, may come out in another way."""
     tried, found = first_finding(**BUGGY)
-    failure = failing(plan_of(tried))
+    failure = failing(create_plan(tried))
     assert failure is not None
     assert failure.failures == frozenset(each.failure for each in found.findings)
     assert any(map(fails_when_scripted, range(1, MOST_SEEDS)))
 
 
 def fails_when_scripted(seed: int) -> bool:
-    failure = failing(plan_of(experiment(seed=seed, **BUGGY)))
+    failure = failing(create_plan(experiment(seed=seed, **BUGGY)))
     if failure is None:
         return False
     again = run_trial(Trial(failure.story.experiment, script=failure.story.script))
@@ -172,7 +172,7 @@ def fails_when_scripted(seed: int) -> bool:
 
 
 def test_what_does_not_fail_has_no_failure() -> None:
-    assert failing(plan_of(experiment(time_limit=2, nemesis="none"))) is None
+    assert failing(create_plan(experiment(time_limit=2, nemesis="none"))) is None
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")

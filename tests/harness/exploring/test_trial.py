@@ -10,8 +10,8 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.run import run
 from raftstorm.harness.exploring.trial import Trial, replay_command, run_trial
-from raftstorm.harness.run.plan import plan_of
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from tests.harness.exploring.simulated import BUGGY, experiment, first_finding
 
@@ -46,7 +46,7 @@ def test_a_mistake_of_the_harness_is_trouble(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_a_fork_leaves_what_was_before_it() -> None:
-    plain, forked = (simulate(plan_of(experiment(time_limit=3, fork=fork))) for fork in ((), ("1.5:1",)))
+    plain, forked = (simulate(create_plan(experiment(time_limit=3, fork=fork))) for fork in ((), ("1.5:1",)))
     common = sum(1 for one, other in zip(plain.history, forked.history, strict=False) if one == other)
     before = [line for line in plain.history if int(line.split(b'"time":')[1].split(b",")[0]) < 1_500_000_000]
     assert len(before) > 20
@@ -65,4 +65,4 @@ def test_the_replay_command_makes_the_same_experiment() -> None:
         for name, value in parsed.items()
         if value is not None and name not in ("as_json", "debug", "experiment")
     }
-    assert build(given) == tried
+    assert build_experiment(given) == tried

@@ -17,7 +17,7 @@ import pytest
 
 from raftstorm.checkers.history import decode
 from raftstorm.harness.nemesis.commands import Load, Note
-from raftstorm.harness.script import replayed
+from raftstorm.harness.script import script_from_history
 from tests.command import command
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.harness.whole_runs import finish, lines, run, start, wait
@@ -72,7 +72,7 @@ def session(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Sess
 def story(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
     """Which faults took effect, and on whom; what was said besides."""
     history = decode((folder / "results" / "runs" / name / "history.jsonl").read_bytes())
-    script = replayed(history, begins_ns=0, ends_ns=history.events[-1].time)
+    script = script_from_history(history, begins_ns=0, ends_ns=history.events[-1].time)
     return [(fault.kind, fault.exact) for fault in script.faults], [said.command for said in script.said]
 
 

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.harness.run import whole_run
-from raftstorm.harness.run.conductor import Conductor
+from raftstorm.harness.execution import dispatch
+from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.simulation.simulate import Simulation
 
 
 def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
-    conduct = Conductor.conduct
+    conduct = Coordinator.run
 
-    async def stopped(conductor: Conductor) -> None:
+    async def stopped(conductor: Coordinator) -> None:
         conductor.stop()
         await conduct(conductor)
 
-    monkeypatch.setattr(Conductor, "conduct", stopped)
-    plan, _ = whole_run.planned({"cluster": "sim", "steered": True, "seed": 1, "nemesis": "none"})
+    monkeypatch.setattr(Coordinator, "conduct", stopped)
+    plan, _ = dispatch.prepare_plan({"cluster": "sim", "steered": True, "seed": 1, "nemesis": "none"})
     simulation = Simulation(plan, steered=True)
     simulation.run()
     assert simulation.conductor is not None
-    assert simulation.conductor.chosen_s == 0
+    assert simulation.conductor.stopped_after_s == 0
     assert simulation.conductor.interpreter.issued == 0

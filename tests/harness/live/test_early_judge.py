@@ -14,7 +14,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.live import early_judge
 from raftstorm.harness.live.early_judge import Growing, contradiction
 from raftstorm.harness.live.watcher import watch
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.store import RunFolder
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.workloads.runs import OPTIONS, Run
@@ -81,7 +81,7 @@ def test_a_run_that_goes_on_is_watched_by_a_process_of_its_own(tmp_path):
     history = recorded(tmp_path, "register", bug="stale-reads")
     folder = RunFolder(tmp_path / "watched")
     folder.path.mkdir()
-    folder.save_run({"options": experiment("register").as_run()})
+    folder.save_run({"options": experiment("register").stored_options()})
     told: list[Any] = []
 
     async def run() -> None:
@@ -100,7 +100,7 @@ def test_a_run_that_goes_on_is_watched_by_a_process_of_its_own(tmp_path):
 def test_nobody_watches_a_run_that_is_over(tmp_path):
     folder = RunFolder(tmp_path / "over")
     folder.path.mkdir()
-    folder.save_run({"options": experiment("register").as_run()})
+    folder.save_run({"options": experiment("register").stored_options()})
     folder.history_path.touch()
 
     async def run() -> None:

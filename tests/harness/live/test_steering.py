@@ -9,9 +9,9 @@ import pytest
 
 from raftstorm.checkers.events import Event
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.steering import Steering
 from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
-from raftstorm.harness.run.monitor import Monitor
+from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.steering.controller import Steering
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
@@ -30,10 +30,10 @@ class FakeMonitor(Monitor):
         return self.cluster.statuses()
 
     @property
-    def sightings(self) -> Any:
+    def samples(self) -> Any:
         raise AssertionError("the status is not asked for here")
 
-    def look_closely(self, seconds: float) -> None:
+    def poll_faster(self, seconds: float) -> None:
         self.looked_s.append(seconds)
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.words import Asked, duration, fault
 from raftstorm.harness.nemesis.commands import Begin, check_command, load_kinds
+from raftstorm.harness.run.steering.parser import Asked, duration, fault
 
 KINDS = load_kinds(plugins.names("fault"))
 NODES = ("n1", "n2", "n3", "n4", "n5")

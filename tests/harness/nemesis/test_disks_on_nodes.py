@@ -27,7 +27,7 @@ from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.replace import FAULT as REPLACE
 from raftstorm.harness.nemesis.some_variants import SomeVariants
-from raftstorm.harness.run.places import offered
+from raftstorm.harness.run.config.backends import available_capabilities
 from raftstorm.harness.shell.disks import POWER_ON, ask
 from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
@@ -70,7 +70,7 @@ def on_site() -> Iterator[Callable[[Check], None]]:
 
 @here
 def test_with_such_disks_a_place_can_do_all_that_it_claims(on_site: Callable[[Check], None]) -> None:
-    on_site(offers(offered("local")))
+    on_site(offers(available_capabilities("local")))
 
 
 @here

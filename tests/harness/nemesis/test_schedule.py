@@ -21,7 +21,7 @@ from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.schedule import SHAPES, SWIZZLED, Timed, draw_schedule, rarity_of, turned, window
 from raftstorm.harness.nemesis.some_variants import possible
-from raftstorm.harness.run.places import SOME_VARIANTS
+from raftstorm.harness.run.config.backends import LIMITED_VARIANTS
 from raftstorm.harness.simulation.swarm import SomeVariants, some_kinds
 
 ALL: dict[str, FaultKind] = {kind.name: kind for kind in (PARTITION, KILL, PAUSE, CLOCK)}
@@ -223,7 +223,7 @@ def test_a_kind_that_cannot_hit_a_single_node_comes_all_the_same(name: str, vari
 
 
 def test_links_between_groups_are_disturbed_wherever_links_are_and_are_not_swizzled() -> None:
-    for place, shapes in ({"docker": {}} | SOME_VARIANTS).items():
+    for place, shapes in ({"docker": {}} | LIMITED_VARIANTS).items():
         kinds = possible(load_kinds(["packets"]), shapes)
         groups = {name for name in kinds["packets"].variants if name.endswith("-groups")}
         assert len(groups) == len(kinds["packets"].variants) / 4, place

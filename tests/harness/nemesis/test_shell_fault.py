@@ -15,7 +15,7 @@ import pytest
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import FaultKind, View
 from raftstorm.harness.nemesis.shell_fault import ShellFault
-from raftstorm.harness.run.selection import resolve_faults
+from raftstorm.harness.run.config.selection import resolve_faults
 from tests.command import command
 from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import FAULT, Check, Site, denied, on_one_local, proven

@@ -20,7 +20,7 @@ import pytest
 
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.nightly.cells import Cell
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.systems.raft.source import shipped_source
 from raftstorm.results.night.record import Came, Ended, identity, lines
 from tests.command import command

@@ -11,7 +11,7 @@ from raftstorm.harness.nightly.cells import Cell
 from raftstorm.harness.nightly.notify import notify
 from raftstorm.harness.nightly.outcome import verdict_of, why_not_green
 from raftstorm.harness.nightly.plan import Shard, runs
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.failure import Failure
 from raftstorm.results.night.record import Came, Ended, Seen, Tested
 

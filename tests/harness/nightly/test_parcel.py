@@ -11,8 +11,8 @@ from raftstorm.harness.nightly.dask import parcel as module
 from raftstorm.harness.nightly.dask.parcel import Parcel, back, packed_node, received, unpack
 from raftstorm.harness.nightly.ending import Made, broken
 from raftstorm.harness.nightly.plan import Run
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.record import record
 from raftstorm.harness.systems.raft.source import node_files, shipped_source
 from raftstorm.results.night.record import Tested
@@ -42,7 +42,7 @@ def made(sent: Run, folder: Path) -> tuple[Run, Made]:
     """What a worker that has only this folder makes of it."""
     folder.mkdir()
     run = Parcel(sent, "").unpacked(folder, folder / "node", "a-0-again")
-    record(plan_of(run.experiment), create(folder, "a-0-again"), command=run.command)
+    record(create_plan(run.experiment), create(folder, "a-0-again"), command=run.command)
     ended = msgspec.structs.replace(broken(run, "", Tested(version="3.4")), run=run.kept)
     return run, Made(ended)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from raftstorm.harness.nightly.cells import Cell
 from raftstorm.harness.nightly.plan import Run, Shard, runs
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 
 ALL = Shard()
 

@@ -15,7 +15,7 @@ from raftstorm.harness.nightly.cells import Cell
 from raftstorm.harness.nightly.ending import Made, broken
 from raftstorm.harness.nightly.plan import Run, Shard, runs
 from raftstorm.harness.nightly.shift import Shift
-from raftstorm.harness.run.experiment import Experiment
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.night.record import Came, Tested
 
 

@@ -13,8 +13,8 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Client, Completion, Invocation
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.run.interpreter import Interpreter, Stuck
-from raftstorm.harness.run.recorder import Recorder
+from raftstorm.harness.run.driver.interpreter import GeneratorStuck, Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -237,7 +237,7 @@ def test_a_generator_that_waits_for_what_cannot_come_is_told(tmp_path: Path) -> 
         def update(self, context: gen.Context, event: Event) -> gen.Generator:
             return self
 
-    with pytest.raises(Stuck):
+    with pytest.raises(GeneratorStuck):
         Lab(tmp_path, after(1, OK)).run(Never())
 
 

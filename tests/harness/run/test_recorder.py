@@ -13,7 +13,7 @@ import pytest
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.run.recorder import Recorder
+from raftstorm.harness.run.driver.recorder import Recorder
 
 
 def test_events_get_index_and_time_and_are_on_disk_at_once(tmp_path: Path) -> None:
@@ -73,7 +73,7 @@ KILLED = """
 import os, signal, sys
 from pathlib import Path
 from raftstorm.checkers.events import EventType
-from raftstorm.harness.run.recorder import Recorder
+from raftstorm.harness.run.driver.recorder import Recorder
 recorder = Recorder(Path(sys.argv[1]), lambda: 0)
 for number in range(1000):
     recorder.record(process=number, type=EventType.INVOKE, f="write", key="k", value=number)

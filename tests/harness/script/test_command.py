@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.run.reading import build, read_plan
+from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.script import ScriptedFault
 from tests.command import command
 from tests.paths import manual_page
@@ -76,7 +76,7 @@ def test_a_schedule_that_does_not_fit(
 
 def test_the_faults_asked_for_are_those_of_the_schedule() -> None:
     Path("s.toml").write_text('[[fault]]\nat = 1\nfor = 2\nkind = "kill"\nvariant = "all"\n')
-    assert build({"schedule": "s.toml", "nemesis": "clock,pause"}).nemesis == ("kill",)
+    assert build_experiment({"schedule": "s.toml", "nemesis": "clock,pause"}).nemesis == ("kill",)
 
 
 def test_a_run_becomes_a_schedule_that_fits() -> None:

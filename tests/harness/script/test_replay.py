@@ -13,11 +13,11 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, Timed, draw_schedule, feed, load_kinds
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.interpreter import Interpreter
-from raftstorm.harness.run.recorder import Recorder
-from raftstorm.harness.run.workload_mix import WorkloadMix
-from raftstorm.harness.script import Bounds, Script, ScriptedFault, read_script, replayed, write_script
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.script import Bounds, Script, ScriptedFault, read_script, script_from_history, write_script
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads.follower_reads import WORKLOAD as FOLLOWER_READS
@@ -39,7 +39,7 @@ class Played:
     ends_ns: int
 
     def script(self, operations: bool = True) -> Script:
-        return replayed(self.history, begins_ns=self.begins_ns, ends_ns=self.ends_ns, operations=operations)
+        return script_from_history(self.history, begins_ns=self.begins_ns, ends_ns=self.ends_ns, operations=operations)
 
 
 def play(folder: Path, seed: int, script: Script | None = None) -> Played:
@@ -137,7 +137,7 @@ def nemesis(index: int, type: EventType, action: str, time_s: float, f: str = "k
 
 
 def replay(*events: Event) -> list[tuple[object, ...]]:
-    script = replayed(History(events), begins_ns=1 * NS, ends_ns=10 * NS)
+    script = script_from_history(History(events), begins_ns=1 * NS, ends_ns=10 * NS)
     return [unnoted(fault) for fault in script.faults]
 
 

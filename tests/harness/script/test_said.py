@@ -36,7 +36,7 @@ text = "the second \\"election\\" is faster"
 def test_they_are_read_in_the_order_of_times_and_written_as_they_were(tmp_path: Path) -> None:
     (tmp_path / "story.toml").write_text(TEXT)
     script = read_script(str(tmp_path / "story.toml"), BOUNDS)
-    assert [said.command for said in script.said] == [
+    assert [said.command for said in script.timed_commands] == [
         Load(500),
         Note('the second "election" is faster'),
         Load(None),

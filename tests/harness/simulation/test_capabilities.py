@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.cluster import Capabilities, DiskFailure, Evidence, Harm, Hindrance, Link
-from raftstorm.harness.run.places import CLUSTERS
+from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk import Disk
@@ -51,7 +51,7 @@ def stage() -> Stage:
 
 
 def test_what_is_offered_is_what_an_experiment_may_ask_for(stage: Stage) -> None:
-    assert {name for name, place in vars(stage.able).items() if place is not None} == set(CLUSTERS["sim"])
+    assert {name for name, place in vars(stage.able).items() if place is not None} == set(BACKEND_CAPABILITIES["sim"])
 
 
 def test_a_cut_is_proven_by_silence_and_healed_when_all_hear_all(stage: Stage) -> None:

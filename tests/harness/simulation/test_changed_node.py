@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 import raftstorm.node_image.raft
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness import node_loader
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.systems.raft.source import shipped_source
 from tests.command import command
@@ -51,14 +51,14 @@ def _named(package: tuple[str, ...], match: re.Match[str]) -> str:
 def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
     folder = copied("mine", absolute=absolute)
     usual = experiment(time_limit=3)
-    with changed_node.simulated(experiment(time_limit=3, node_source=str(folder))):
+    with node_loader.use_node_source(experiment(time_limit=3, node_source=str(folder))):
         import node_image.raft as by_its_own_name
         import raftstorm.node_image.raft as by_ours
         from raftstorm.harness.simulation import simulate as anew
 
         assert by_its_own_name is by_ours
         assert Path(by_ours.__file__).is_relative_to(folder.resolve())
-        assert anew.simulate(plan_of(usual)).digest == simulate(plan_of(usual)).digest
+        assert anew.simulate(create_plan(usual)).digest == simulate(create_plan(usual)).digest
     from raftstorm.harness.simulation import simulate as before
 
     assert before.simulate is simulate

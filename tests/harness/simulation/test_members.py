@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness import node_loader
 from raftstorm.harness.cluster import Link
 from raftstorm.harness.exploring.trial import Trial, judge_simulated, run_trial
-from raftstorm.harness.run import changed_node
-from raftstorm.harness.run.plan import plan_of
-from raftstorm.harness.run.states import judged, states_at_the_end
+from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.run.driver.final_states import collect_final_states, compare_states
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from tests.harness.exploring.simulated import experiment
@@ -45,9 +45,9 @@ def after_a_snapshot(bug: str | None) -> Result:
     cluster.network.cut(links)
     run(cluster, write(cluster, 40))
     cluster.network.mend(links)
-    states = run(cluster, states_at_the_end(cluster.world, SimulatedSystem(cluster), cluster.nodes))
+    states = run(cluster, collect_final_states(cluster.world, SimulatedSystem(cluster), cluster.nodes))
     assert cluster.safety.installed == 1
-    return judged(states)
+    return compare_states(states)
 
 
 def test_a_snapshot_that_was_added_to_the_state() -> None:
@@ -65,7 +65,7 @@ def verdicts(outcome: Simulated) -> dict[str, Verdict]:
 
 
 def test_it_alone_finds_what_no_client_has_seen() -> None:
-    usual = verdicts(simulate(plan_of(experiment(**QUIET))))
+    usual = verdicts(simulate(create_plan(experiment(**QUIET))))
     assert usual.pop("member-states") is Verdict.VALID
     assert set(usual.values()) == {Verdict.VALID}
     [found] = run_trial(Trial(experiment(**QUIET, bug="expiry-by-clock"))).findings
@@ -76,10 +76,10 @@ def test_it_alone_finds_what_no_client_has_seen() -> None:
 def test_nothing_is_compared_of_nodes_that_do_not_know_the_question() -> None:
     """Like those of version 0.1.0."""
     folder = copied("older", ("replica/replica.py", 'case "state"', 'case "something else"'))
-    with changed_node.simulated(experiment(**QUIET, node_source=str(folder))):
+    with node_loader.use_node_source(experiment(**QUIET, node_source=str(folder))):
         from raftstorm.harness.simulation.simulate import simulate as anew
 
-        outcome = anew(plan_of(experiment(**QUIET)))
+        outcome = anew(create_plan(experiment(**QUIET)))
     assert "comparing members" in [phase["name"] for phase in outcome.phases]
     told = verdicts(outcome)
     assert "member-states" not in told

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.run.experiment import Experiment
-from raftstorm.harness.run.plan import plan_of
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.post import Post
 from raftstorm.harness.simulation.simulate import simulate
 
-PLAN = plan_of(Experiment(cluster="sim", seed=1, nodes=3, workload=("register",), nemesis=(), time_limit=1.0))
+PLAN = create_plan(Experiment(cluster="sim", seed=1, nodes=3, workload=("register",), nemesis=(), time_limit=1.0))
 
 
 class HoldsVotes(Post):

@@ -18,8 +18,8 @@ from raftstorm.checkers.events import LOAD, NEMESIS, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.exploring.trial import judge_simulated
-from raftstorm.harness.run.judge import simulation_result
-from raftstorm.harness.run.reading import build, read_plan
+from raftstorm.harness.run.checking.stored_run import simulation_result
+from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation.machine import _CARRY_OUT, Machine
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.node_image.bugs import BUGS
@@ -66,7 +66,7 @@ def test_a_node_without_a_bug_keeps_its_promises(seed: int) -> None:
 
 def test_these_runs_have_all_kinds_of_fault() -> None:
     """One of them alone has only those that it drew."""
-    wanted, struck = set(build(FEW).nemesis), set[str]()
+    wanted, struck = set(build_experiment(FEW).nemesis), set[str]()
     for seed in SEEDS:
         kinds = {
             event.f
@@ -171,7 +171,7 @@ def test_a_workload_without_final_reads_is_not_blamed_for_it(workload: str) -> N
 
 DIGEST = """
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
 for seed in range(2):
     print(simulate(read_plan({"cluster": "sim", "time-limit": 10.0, "rate": 60.0, "seed": seed})).digest)
 """

@@ -8,13 +8,13 @@ import pytest
 
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import View
-from raftstorm.harness.run.reading import build, read_plan
+from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.simulation.themes import RETURN, THEMES, Theme, draw_theme
 
 NAMES = ["n1", "n2", "n3"]
-KINDS = load_kinds(build({"cluster": "sim"}).nemesis)
+KINDS = load_kinds(build_experiment({"cluster": "sim"}).nemesis)
 SEEDS = range(300)
 
 
@@ -87,11 +87,11 @@ def test_clocks_run_as_was_asked_for() -> None:
 @pytest.mark.parametrize("swarmed", [True, False])
 def test_who_draws(swarmed: bool) -> None:
     """Where all kinds were asked for, or --swarm says so."""
-    assert build({"cluster": "sim", "swarm": swarmed}).swarm is swarmed
-    assert build({"cluster": "sim"}).swarm
-    assert not build({"cluster": "sim", "nemesis": "kill"}).swarm
-    assert build({"cluster": "sim", "nemesis": "kill", "swarm": True}).swarm
-    assert not build({}).swarm
+    assert build_experiment({"cluster": "sim", "swarm": swarmed}).swarm is swarmed
+    assert build_experiment({"cluster": "sim"}).swarm
+    assert not build_experiment({"cluster": "sim", "nemesis": "kill"}).swarm
+    assert build_experiment({"cluster": "sim", "nemesis": "kill", "swarm": True}).swarm
+    assert not build_experiment({}).swarm
 
 
 @pytest.mark.parametrize(

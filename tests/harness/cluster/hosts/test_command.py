@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.reading import build, read_plan
+from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
@@ -38,9 +38,9 @@ def test_nodes_are_the_hosts_or_the_first_of_them() -> None:
 def test_without_root_all_is_all_but_partitions_and_packets() -> None:
     write('user = "ann"')
     options = {"cluster": "ssh", "inventory": "hosts.toml", "nemesis": "all"}
-    without = set(build(options).nemesis)
+    without = set(build_experiment(options).nemesis)
     write('user = "ann"\nbecome = "sudo"')
-    assert set(build(options).nemesis) - without == {"partition", "packets"}
+    assert set(build_experiment(options).nemesis) - without == {"partition", "packets"}
 
 
 @pytest.mark.parametrize(
@@ -76,16 +76,16 @@ def test_packet_filters_take_root(kind: str) -> None:
     write('user = "ann"')
     sentence = f"--cluster ssh cannot do {kind} faults: packet filters take root, and h1 is given neither the user root"
     with pytest.raises(BadInput, match=sentence):
-        build({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
+        build_experiment({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
 
 
 def test_traffic_takes_root() -> None:
     write('user = "ann"')
     options = {"cluster": "ssh", "inventory": "hosts.toml", "tcpdump": True}
     with pytest.raises(BadInput, match="--cluster ssh cannot do --tcpdump, which takes root: h1 is given neither the"):
-        build(options)
+        build_experiment(options)
     write('user = "ann"\nbecome = "sudo"')
-    assert build(options).tcpdump
+    assert build_experiment(options).tcpdump
 
 
 def test_keys_come_from_an_agent_or_from_the_inventory(

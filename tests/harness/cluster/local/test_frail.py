@@ -11,7 +11,7 @@ import pytest
 from raftstorm.harness.cluster.local import frail
 from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.shell.disks import ask
 
 
@@ -20,12 +20,12 @@ def test_what_is_missing_is_told_before_anything_starts(monkeypatch: pytest.Monk
     with pytest.raises(
         BadInput, match=r"^--cluster local cannot do power faults here: only root can mount their disks"
     ):
-        build({"cluster": "local", "nemesis": "power"})
-    damaged = build({"cluster": "local", "nemesis": "disk"})
+        build_experiment({"cluster": "local", "nemesis": "power"})
+    damaged = build_experiment({"cluster": "local", "nemesis": "disk"})
     assert (damaged.nemesis, damaged.frail_disks) == (("disk",), False)
     monkeypatch.setattr(frail, "why_not", lambda: None)
-    assert build({"cluster": "local", "nemesis": "disk"}).frail_disks
-    assert not build({"cluster": "local", "nemesis": "kill"}).frail_disks
+    assert build_experiment({"cluster": "local", "nemesis": "disk"}).frail_disks
+    assert not build_experiment({"cluster": "local", "nemesis": "kill"}).frail_disks
 
 
 def test_who_cannot_have_them(monkeypatch: pytest.MonkeyPatch) -> None:

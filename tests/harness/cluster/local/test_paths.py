@@ -12,7 +12,7 @@ from raftstorm.harness.cluster import Hindrance, Link
 from raftstorm.harness.cluster.local.packets import LocalPackets
 from raftstorm.harness.cluster.local.relay import paths
 from raftstorm.harness.cluster.local.relay.paths import Path
-from raftstorm.harness.run.reading import read_plan
+from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.world.real import RealWorld
 
 

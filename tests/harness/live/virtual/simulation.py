@@ -13,7 +13,7 @@ from typing import Any, BinaryIO
 import msgspec
 
 from raftstorm.harness.live.virtual.line import Wanted
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.results.store import RunFolder
 
 
@@ -54,7 +54,7 @@ class Player:
 @contextmanager
 def player(folder: Path, **options: Any) -> Iterator[Player]:
     RunFolder(folder).save_run({})
-    experiment = build({"cluster": "sim", "steered": True, "seed": 3, "name": "played", **_named(options)})
+    experiment = build_experiment({"cluster": "sim", "steered": True, "seed": 3, "name": "played", **_named(options)})
     ours, theirs = socket.socketpair()
     with theirs:
         process = subprocess.Popen([sys.executable, "-m", "raftstorm.harness.live.virtual"], stdin=theirs)

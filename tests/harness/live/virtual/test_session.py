@@ -15,9 +15,9 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.harness.cli.live import _live
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.session import Session
-from raftstorm.harness.run import whole_run
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.results.store import RunFolder
 from raftstorm.testing import Cluster
 from tests.command import command
@@ -165,7 +165,7 @@ def test_somebody_may_end_it_from_another_terminal(tmp_path: Path, capsys: pytes
 
 def test_nothing_is_left_of_a_session_that_is_killed_and_it_opens_again(tmp_path: Path) -> None:
     options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}
-    session = Session(whole_run.named(build(options)))
+    session = Session(dispatch.with_seed_and_name(build_experiment(options)))
     with session.visitor() as visitor:
         visitor.ask(["watch"])
         next(event for event in visitor.events() if event["event"] == "still")

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.harness.cluster import Finished, Node
 from raftstorm.harness.cluster.layout import under
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.session import lacking
 from raftstorm.harness.system import Held, Status
 from raftstorm.harness.systems.etcd import SYSTEM
@@ -122,9 +122,9 @@ def test_version() -> None:
 
 def test_faults_that_need_the_clock_or_break_the_disk_are_not_for_etcd() -> None:
     assert set(lacking(SYSTEM)) == {"clocks", "disks"}
-    assert not {"clock", "disk"} & set(build({"system": "etcd"}).nemesis)
+    assert not {"clock", "disk"} & set(build_experiment({"system": "etcd"}).nemesis)
     with pytest.raises(BadInput, match="--system etcd cannot do clock faults: etcd is a Go program"):
-        build({"system": "etcd", "nemesis": "clock,kill"})
+        build_experiment({"system": "etcd", "nemesis": "clock,kill"})
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 
 from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.reading import build
+from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.system import Held, Status
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
 from raftstorm.harness.systems.nats.system import configuration
@@ -32,8 +32,8 @@ def test_servers_are_told_of_each_other_where_cuts_can_reach_them() -> None:
 
 
 def test_what_a_run_has_where_nothing_is_asked_for() -> None:
-    assert build({"system": "nats", "cluster": "local"}).workload == ("stream",)
-    assert build({"system": "nats", "workload": "register"}).workload == ("register",)
+    assert build_experiment({"system": "nats", "cluster": "local"}).workload == ("stream",)
+    assert build_experiment({"system": "nats", "workload": "register"}).workload == ("register",)
     assert {SYSTEM.name, SYNCED.name} == {"nats", "nats-synced"}
 
 

@@ -1,0 +1,120 @@
+"""Records the traffic between nodes and with their clients: tcpdump runs on each node, as root, from the start of the
+servers to the end of the run.
+
+On somebody's own host, all other traffic is private. So only packets between the nodes' servers, and between a server
+and its clients, are recorded.
+
+tcpdump writes a ring of a few files, so a long run keeps its last part. At the end they are joined to one pcap file.
+Incoming packets are recorded as they come off the wire, before cuts and delays on the receiving node; outgoing ones as
+they leave.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from raftstorm.harness.cluster import Node
+from raftstorm.harness.errors import CannotRun, RaftstormError
+
+log = logging.getLogger("raftstorm")
+
+PREREQUISITES: Final = {"tcpdump": "command -v tcpdump"}
+"""What a machine must have -> a command that succeeds if it is there."""
+PCAP_FILE: Final = "traffic.pcap"
+FILES: Final = 4
+FILE_MB: Final = 16
+"""The size of one file, in units of 1,000,000 bytes. The ring limits what a node keeps."""
+_PCAP_HEADER_BYTES: Final = 24
+_START_TIMEOUT_S: Final = 20.0
+_STOP_TIMEOUT_S: Final = 30.0
+
+
+class PacketCapture:
+    """The recording on all nodes of a cluster."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        self._nodes = nodes
+        self._pids: dict[str, int] = {}
+
+    async def keep(self) -> None:
+        """Starts recording. Raises CannotRun if a node cannot."""
+        await asyncio.gather(*(self._start(node) for node in self._nodes))
+
+    async def collect(self, node: Node, folder: Path) -> None:
+        """Ends the recording on a node and fetches it. Logs a warning if that fails."""
+        try:
+            printed = await _run(node, _ending(node, self._pids.pop(node.name)), _STOP_TIMEOUT_S)
+            (folder / PCAP_FILE).write_bytes(await node.control.read_file(_path(node)))
+        except (RaftstormError, OSError) as error:
+            log.warning("%s of %s was not collected: %s", PCAP_FILE, node.name, error)
+        else:
+            log.info("%s of %s: %s", PCAP_FILE, node.name, " ".join(printed.split()))
+
+    async def _start(self, node: Node) -> None:
+        wanted = capture_filter(node, [other for other in self._nodes if other is not node])
+        self._pids[node.name] = int(await _run(node, _beginning(node, wanted), _START_TIMEOUT_S))
+
+
+def capture_filter(node: Node, others: Sequence[Node]) -> str:
+    """The filter, in the language of pcap-filter(7), for the traffic of the node's server. Ports are not enough: the
+    machine may talk to other servers that use the same ones. Packets that do not leave the machine are recorded only on
+    arrival; both of their addresses are the same."""
+    mine, clients = node.layout.peer_port, node.layout.client_port
+    talk = [
+        f"inbound and tcp dst port {clients}",
+        f"outbound and tcp src port {clients}",
+        f"tcp src port {clients} and ip[12:4] = ip[16:4]",
+    ]
+    for host, _, port in (other.peer_address.rpartition(":") for other in others):
+        talk += [
+            f"src host {host} and (tcp src port {port} or tcp dst port {mine})",
+            f"dst host {host} and (tcp dst port {port} or tcp src port {mine})",
+        ]
+    return " or ".join(f"({one})" for one in talk)
+
+
+def _beginning(node: Node, wanted: str) -> str:
+    """Prints tcpdump's pid once it listens. It must not switch to another user, since the folder belongs to root."""
+    ring = ["-C", str(FILE_MB), "-W", str(FILES), "-w", _path(node)]
+    tcpdump = shlex.join(["tcpdump", "-i", "any", "-n", "-U", "-Z", "root", *ring, wanted])
+    said = shlex.quote(_said(node))
+    return (
+        f"setsid {tcpdump} < /dev/null > /dev/null 2> {said} & pid=$!; "
+        f"for _ in $(seq 100); do grep -q 'listening on' {said} && {{ echo $pid; exit 0; }}; "
+        f"kill -0 $pid 2> /dev/null || break; sleep 0.05; done; kill $pid 2> /dev/null; tail -n 1 {said} >&2; exit 1"
+    )
+
+
+def _ending(node: Node, pid: int) -> str:
+    """Joins the ring to one file, oldest part first, and prints how many packets tcpdump saw and missed. If tcpdump has
+    ended by itself, its pid may belong to another process."""
+    path, said = shlex.quote(_path(node)), shlex.quote(_said(node))
+    return (
+        f"runs() {{ grep -qsF {path} /proc/{pid}/cmdline; }}; "
+        f"runs && kill -INT {pid}; for _ in $(seq 200); do runs || break; sleep 0.05; done; "
+        f"first=yes; for part in $(ls -tr {path}?); do "
+        f'[ "$first" ] && cat "$part" || tail -c +{_PCAP_HEADER_BYTES + 1} "$part"; first=; rm -f "$part"; '
+        f"done > {path}; grep packets {said}; true"
+    )
+
+
+async def _run(node: Node, command: str, timeout_s: float) -> str:
+    """Raises CannotRun."""
+    ran = await node.control.run(command, timeout_s=timeout_s)
+    if ran.exit_code != 0:
+        raise CannotRun(f"The traffic of {node.name} cannot be recorded: {(ran.stderr or ran.stdout).strip()}.")
+    return ran.stdout
+
+
+def _path(node: Node) -> str:
+    return f"{node.layout.logs}/{PCAP_FILE}"
+
+
+def _said(node: Node) -> str:
+    """The file for tcpdump's output. Under AppArmor, tcpdump may only write to files with such names."""
+    return f"{node.layout.logs}/tcpdump.pcap"

@@ -1,0 +1,32 @@
+"""The object of verdict.json: the results of all checkers, and counts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+import msgspec
+
+from raftstorm.checkers.faults import coverage
+from raftstorm.checkers.history import History
+from raftstorm.checkers.stats import counts, latencies
+from raftstorm.checkers.verdict import Result, merge
+
+
+def verdict_object(results: Sequence[Result], history: History, asked_faults: Sequence[str]) -> dict[str, Any]:
+    return {
+        "verdict": merge(result.verdict for result in results).value,
+        "operations": counts(history),
+        "anomalies": serialize_anomalies(results),
+        "checkers": [msgspec.to_builtins(result) for result in results],
+        "faults": coverage(history.nemesis, asked_faults),
+        "latencies": latencies(history.operations),
+        "history_cut": history.cut,
+    }
+
+
+def serialize_anomalies(results: Iterable[Result]) -> list[dict[str, Any]]:
+    """Each with its checker."""
+    return [
+        msgspec.to_builtins(anomaly) | {"checker": result.checker} for result in results for anomaly in result.anomalies
+    ]

@@ -1,0 +1,58 @@
+"""What a run has under test: the commit of its sources, as far as somebody keeps them with git, and versions."""
+
+from __future__ import annotations
+
+import subprocess
+from importlib.metadata import version
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.systems.raft.source import shipped_source
+from raftstorm.results.night.record import Tested
+
+GIT_TIMEOUT_S: Final = 5.0
+"""A repository that takes longer (on a slow network drive, say) tells nothing."""
+_DETACHED: Final = "(detached)"
+
+
+def identify_system(experiment: Experiment) -> Tested:
+    """Of systems that are not ours there are no sources here: who tells a version tells it while it runs."""
+    told = Tested(system=experiment.system, raftstorm=version("raftstorm"))
+    if experiment.node_source is not None:
+        return with_git_state(told, Path(experiment.node_source))
+    if experiment.system != "raft":
+        return told
+    try:
+        return with_git_state(told, shipped_source())
+    except RaftstormError:
+        return told
+
+
+def with_git_state(told: Tested, folder: Path) -> Tested:
+    """With what git knows of them. `clean` is said of this folder, whatever else changed in the repository."""
+    if not _git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
+        return told
+    status = _git(folder, "status", "--porcelain=v2", "--branch", "--", ".").splitlines()
+    heads = dict(line.removeprefix("# branch.").split(" ", 1) for line in status if line.startswith("# branch."))
+    branch = heads.get("head")
+    return msgspec.structs.replace(
+        told,
+        commit=heads.get("oid"),
+        sources=_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
+        branch=None if branch == _DETACHED else branch,
+        clean=all(line.startswith("#") for line in status) if status else None,
+    )
+
+
+def _git(folder: Path, *arguments: str) -> str:
+    """What it says; nothing where there is no git, or no repository."""
+    command = ["git", "--no-optional-locks", "-C", str(folder), *arguments]
+    try:
+        said = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_TIMEOUT_S, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return ""
+    return said.stdout.decode("utf-8", "replace")
