@@ -4,46 +4,20 @@ them. So an unchanged harness can test a changed node.
 
 from __future__ import annotations
 
-import io
 import runpy
-import tarfile
-from collections.abc import Iterator, Mapping
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node.bundle import ENTRY as ENTRY
+from raftstorm.harness.node.bundle import node_files as node_files
+from raftstorm.harness.node.bundle import pack as pack
+from raftstorm.harness.node.bundle import shipped_source as shipped_source
 from raftstorm.harness.system import Bug
 
-ENTRY: Final = "runtime/__main__.py"
-"""A folder without this file does not hold a node's sources."""
 _BUGS: Final = "bugs.py"
-
-
-def shipped_source() -> Path:
-    """The folder of the bundled node. Raises CannotRun."""
-    spec = find_spec("raftstorm.node_image")
-    if spec is None or not spec.submodule_search_locations:
-        raise CannotRun("The node's sources are missing from this installation: install raftstorm again.")
-    return Path(spec.submodule_search_locations[0])
-
-
-def node_files(root: Path) -> dict[str, bytes]:
-    """The Python files of a node, by path below `root`. Raises BadInput if the folder does not hold a node's
-    sources."""
-    if not (root / ENTRY).is_file():
-        inner = root / "node_image"
-        hint = f"; did you mean {inner}?" if (inner / ENTRY).is_file() else "."
-        raise BadInput(f"{root} does not hold a node's sources: there is no {ENTRY} in it{hint}")
-    return {path.relative_to(root).as_posix(): path.read_bytes() for path in _python_files(root)}
-
-
-def _python_files(root: Path) -> Iterator[Path]:
-    for path in sorted(root.rglob("*.py")):
-        if not any(part.startswith((".", "__pycache__")) for part in path.relative_to(root).parts):
-            yield path
 
 
 def bugs_of(root: Path) -> dict[str, Bug]:
@@ -65,16 +39,3 @@ def _bug(name: str, described: Any) -> Bug:
     if "found_by" in told:
         told["found_by"] = dict(told["found_by"])
     return msgspec.convert({**told, "name": name}, Bug)
-
-
-def pack(contents: Mapping[str, bytes], *, executable: str = "") -> bytes:
-    """A tar archive (path -> content) that depends only on paths and contents. Files below the folder `executable` may
-    be run."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT) as archive:
-        for path, content in sorted(contents.items()):
-            entry = tarfile.TarInfo(path)
-            entry.size = len(content)
-            entry.mode = 0o755 if executable and path.startswith(executable) else 0o644
-            archive.addfile(entry, io.BytesIO(content))
-    return buffer.getvalue()
