@@ -27,11 +27,12 @@ from uuid import uuid4
 from tabulate import tabulate
 
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.harness.cluster import IN_FORCE, Capabilities, Node
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.nemesis import Begin, Command, End, Nemesis, Stop, load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import IN_FORCE, Capabilities
 from raftstorm.harness.run.config.backends import needs_faulty_disks
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.driver.monitor import Monitor

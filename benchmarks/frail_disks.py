@@ -19,10 +19,11 @@ from uuid import uuid4
 
 from benchmarks.load import Load, Measured, measure
 from benchmarks.node_throughput import wait_for_leader
-from raftstorm.harness.cluster import Capabilities, DiskFailure, Node
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
-from raftstorm.harness.cluster.layout import IMAGE
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities, DiskFailure
+from raftstorm.harness.node.layout import IMAGE
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 

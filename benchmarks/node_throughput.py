@@ -29,10 +29,10 @@ from uuid import uuid4
 
 from benchmarks import bare_server
 from benchmarks.load import Address, Load, Measured, measure
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
-from raftstorm.harness.cluster.layout import CLIENT_PORT
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.layout import CLIENT_PORT
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.node_image.raftctl import NoAnswer, Unreachable, ask
 

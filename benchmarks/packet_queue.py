@@ -20,9 +20,9 @@ from uuid import uuid4
 
 from benchmarks.load import Address, Load, Measured, measure
 from benchmarks.node_throughput import wait_for_leader
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
+from raftstorm.harness.node import Node
 from raftstorm.harness.on_nodes.hindrance import FREE
 from raftstorm.harness.shell.queueing import Queueing
 from raftstorm.harness.systems.raft import SYSTEM

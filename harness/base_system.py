@@ -8,12 +8,12 @@ from typing import Any
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.logs import NodeLogs
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.bundle import pack
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.shell.server import do, log_path, server_pid
 from raftstorm.harness.system import Bug, Session, Status
-from raftstorm.harness.systems.raft.source import pack
 from raftstorm.harness.world import World
 
 

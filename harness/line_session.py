@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.world import Connection, Disconnected, Unreachable, World
 

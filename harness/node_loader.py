@@ -19,9 +19,9 @@ from types import CodeType, ModuleType
 from typing import Final, NoReturn
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node.bundle import node_files
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.systems.raft.source import node_files
 from raftstorm.old_names import same_module
 
 NODE: Final = "raftstorm.node_image"

@@ -11,7 +11,8 @@ from typing import Any, Protocol, runtime_checkable
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.harness.cluster import Membership, Node, Processes, Replacements, Stored
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Membership, Processes, Replacements, Stored
 from raftstorm.harness.world import World
 
 

@@ -15,8 +15,8 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operation import operation
 from raftstorm.harness.client import ClientFactory, Invocation
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.generator import Generator
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import System
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Status, System
 from raftstorm.harness.world import World
 

@@ -17,7 +17,7 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.harness.client import Client, ClientFactory, Completion, Invocation, is_read_only
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused, Registers, Session, System
 from raftstorm.harness.world import World
 from raftstorm.workloads.promises import SEQUENTIAL

@@ -16,8 +16,8 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.stats import Statistics
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import ClientFactory, Invocation, keys_of
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.generator import Generator, Source
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import Call, client_factory

@@ -15,8 +15,8 @@ from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.stats import Statistics
 from raftstorm.harness.client import ClientFactory
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.generator import Generator
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Registers, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory

@@ -19,8 +19,8 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import ExactlyOnce, SetFull
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.harness.client import ClientFactory, Invocation
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.generator import PENDING, Context, Dice, Generator, Source, Step, fill
+from raftstorm.harness.node import Node
 from raftstorm.harness.session import Number, Retries, Transactions
 from raftstorm.harness.system import Answer, Indefinite, Refused, System
 from raftstorm.harness.workload import WorkloadOptions

@@ -40,11 +40,11 @@ from raftstorm.harness.cluster.docker.limits import why_none
 from raftstorm.harness.cluster.docker.podman import name_and_version
 from raftstorm.harness.cluster.docker.published import tried
 from raftstorm.harness.cluster.faketime import faketime_library, faketime_path
-from raftstorm.harness.cluster.layout import IMAGE
 from raftstorm.harness.cluster.local import folders
 from raftstorm.harness.cluster.local.cluster import check_processes
 from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.errors import CannotRun, RaftstormError
+from raftstorm.harness.node.layout import IMAGE
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER
 from raftstorm.harness.shell.firewall import Chains, queue_rules

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from raftstorm.harness.cluster import Capabilities, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 

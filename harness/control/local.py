@@ -14,8 +14,8 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
-from raftstorm.harness.cluster import Finished
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.node import Finished
 
 
 class LocalControl:

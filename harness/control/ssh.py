@@ -33,11 +33,11 @@ from typing import Final, TypeVar
 
 import paramiko
 
-from raftstorm.harness.cluster import Finished
 from raftstorm.harness.control.dial import LOG, Endpoint, Refused, dial
 from raftstorm.harness.control.ending import ending, left
 from raftstorm.harness.control.receiving import receiving
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.node import Finished
 
 T = TypeVar("T")
 

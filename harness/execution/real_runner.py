@@ -24,7 +24,6 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.errors import HealFailed, RaftstormError
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
@@ -34,6 +33,7 @@ from raftstorm.harness.live.door import Door
 from raftstorm.harness.live.watcher import watch
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.some_variants import possible
+from raftstorm.harness.node import Node
 from raftstorm.harness.run.checking.completeness import HISTORY, file_sizes
 from raftstorm.harness.run.config.backends import limited_variants
 from raftstorm.harness.run.config.clock_drift import verify_drift

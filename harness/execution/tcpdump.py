@@ -18,8 +18,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import CannotRun, RaftstormError
+from raftstorm.harness.node import Node
 
 log = logging.getLogger("raftstorm")
 

@@ -20,11 +20,11 @@ from math import exp, log
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import all_free, check_names, positive_seconds, seconds, some_nodes
 from raftstorm.harness.nemesis.fault import Variant, View, offered
 from raftstorm.harness.nemesis.targets import aimed, choose
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
 
 SMALL_S: Final = (0.005, 1.0)

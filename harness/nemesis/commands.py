@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster import Capabilities
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View
+from raftstorm.harness.node.capabilities import Capabilities
 
 
 @dataclass(frozen=True)

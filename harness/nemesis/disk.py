@@ -14,11 +14,11 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, DiskFailure, Evidence, Harm, Stored
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import all_free, check_names, positive_seconds, some_nodes
 from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
 from raftstorm.harness.nemesis.targets import FEWER_THAN_HALF, WEIGHTS, aimed, choose, spares_quorum
+from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Stored
 
 SLOW: Final = "slow"
 FAILURES: Final = tuple(DiskFailure)

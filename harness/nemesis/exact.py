@@ -11,10 +11,10 @@ from collections.abc import Mapping, Sequence
 from math import inf, isfinite
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Link
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import NoTarget, View
 from raftstorm.harness.nemesis.targets import LEADER, known_leader
+from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.toml_file import check_names as check_names
 
 FOLLOWER: Final = "follower-"

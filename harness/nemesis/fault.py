@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from raftstorm.harness.cluster import Capabilities, Evidence
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
 
 

@@ -18,13 +18,13 @@ from itertools import count
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.exact import EXACT
 from raftstorm.harness.nemesis.fault import FaultKind, Injection, NoTarget, View
 from raftstorm.harness.nemesis.log import Entry, EventSink
 from raftstorm.harness.nemesis.weighted_shuffle import Deck
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Cancelled, Task, World
 from raftstorm.harness.world.gather import given_up
 from raftstorm.harness.world.sync import Event

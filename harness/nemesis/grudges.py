@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import combinations
 
-from raftstorm.harness.cluster import Link
 from raftstorm.harness.nemesis.targets import majority
+from raftstorm.harness.node.capabilities import Link
 
 Links = frozenset[Link]
 

@@ -15,11 +15,11 @@ from math import exp, log
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import all_free, check_names, fraction, some_nodes
 from raftstorm.harness.nemesis.fault import Variant, View, offered
 from raftstorm.harness.nemesis.targets import aimed, choose
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 SHARE: Final = (0.02, 0.15)
 """The range of the share of one processor."""

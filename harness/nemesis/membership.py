@@ -13,11 +13,11 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
 from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
 from raftstorm.harness.nemesis.targets import ALL, WEIGHTS, aimed, choose, known_leader
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 HAND_OVER: Final = "hand-over"
 IN_VAIN: Final = 0.8

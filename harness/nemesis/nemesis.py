@@ -12,7 +12,6 @@ from dataclasses import replace
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput, ControlError, HealFailed
 from raftstorm.harness.nemesis.commands import (
     Begin,
@@ -29,6 +28,7 @@ from raftstorm.harness.nemesis.fault import FaultKind, View
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
 from raftstorm.harness.nemesis.log import Entry, EventSink
 from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.system import Status
 from raftstorm.harness.world import Task, World
 from raftstorm.harness.world.gather import gather, given_up

@@ -14,12 +14,12 @@ from math import exp, log
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence, Hindrance, Link
 from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.nemesis.exact import bytes_per_s, check_names, fraction, links, positive_seconds
 from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
 from raftstorm.harness.nemesis.grudges import both_ways, one_way
-from raftstorm.harness.on_nodes.hindrance import NAMES
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
+from raftstorm.harness.on_nodes.hindrance import NAMES, Hindrance
 from raftstorm.harness.world import Future, World
 
 LOSSY: Final = "lossy"

@@ -12,13 +12,13 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence, Link
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import grudges
 from raftstorm.harness.nemesis.exact import check_names, node_list
 from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
 from raftstorm.harness.nemesis.grudges import Links
 from raftstorm.harness.nemesis.targets import in_order, known_leader, majority, pick
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 
 
 @dataclass(frozen=True)

@@ -13,11 +13,11 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import AFTER_EFFECTS, TORN, all_free, check_names, some_nodes
 from raftstorm.harness.nemesis.fault import Variant, View, offered
 from raftstorm.harness.nemesis.targets import ALL, FEWER_THAN_HALF, MAJORITY, WEIGHTS, aimed, choose
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 AT_WORK: Final = "at-work"
 MOST_EFFECTS: Final = 20

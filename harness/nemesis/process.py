@@ -15,10 +15,10 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
 from raftstorm.harness.nemesis.fault import Variant, View, offered
 from raftstorm.harness.nemesis.targets import ALL, DEPOSED, LEADER, MAJORITY, MINORITY, ONE, WEIGHTS, aimed, choose
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 
 @dataclass(frozen=True)

@@ -12,11 +12,11 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
 from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
 from raftstorm.harness.nemesis.targets import FEWER_THAN_HALF, LEADER, ONE, aimed, choose, spares_quorum
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 
 @dataclass(frozen=True)

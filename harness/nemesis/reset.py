@@ -13,10 +13,10 @@ from math import exp, log
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence, Link
 from raftstorm.harness.nemesis.exact import check_names, links, positive_seconds
 from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
 from raftstorm.harness.nemesis.packets import EVERYWHERE, GROUPS, LINK, NODE, links_at
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 
 EVERY_S: Final = (0.05, 2.0)
 _WEIGHTS: Final = {EVERYWHERE: 2, NODE: 2, LINK: 1, GROUPS: 1}

@@ -16,11 +16,11 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import all_free, check_names, node_list, positive_seconds, some_nodes
 from raftstorm.harness.nemesis.fault import Variant, View, offered
 from raftstorm.harness.nemesis.targets import ALL, DEPOSED, WEIGHTS, aimed, choose
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
 
 STORM: Final = "storm"

@@ -10,10 +10,10 @@ from functools import cached_property
 from random import Random
 from typing import Any
 
-from raftstorm.harness.cluster import Capabilities, Evidence, Shell
 from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
 from raftstorm.harness.nemesis.fault import Variant, View, offered
 from raftstorm.harness.nemesis.targets import aimed, choose
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, Shell
 
 
 class ShellFault:

@@ -19,7 +19,7 @@ from raftstorm.harness.nightly.crews import Crews
 from raftstorm.harness.nightly.old_sources import old_sources
 from raftstorm.harness.nightly.plan import Run
 from raftstorm.harness.nightly.shift import result
-from raftstorm.harness.systems.raft.source import shipped_source
+from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.results.night.journal import PAIRS, Night, read_earlier, read_night
 from raftstorm.results.night.record import Ended, Tested
 from raftstorm.results.night.slower import suspicions

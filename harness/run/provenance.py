@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.systems.raft.source import shipped_source
 from raftstorm.results.night.record import Tested
 
 GIT_TIMEOUT_S: Final = 5.0

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftstorm.harness.cluster import Capabilities, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.shell.barrier import PacketFilter
 from raftstorm.harness.shell.clocks import ShellClocks
 from raftstorm.harness.shell.commands import ShellCommands

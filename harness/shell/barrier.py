@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.shell import firewall
 from raftstorm.harness.shell.firewall import Chains
 from raftstorm.harness.shell.probe import address, probe

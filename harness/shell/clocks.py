@@ -14,7 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftstorm.harness.cluster import Evidence, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state
 from raftstorm.harness.shell.shell import Details, Trouble, on_each, run, script
 from raftstorm.harness.system import System

@@ -7,7 +7,8 @@ from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Final
 
-from raftstorm.harness.cluster import Evidence, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, reason
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World

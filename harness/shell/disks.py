@@ -14,9 +14,10 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.cluster import DiskFailure, Evidence, Harm, Node, Stored
-from raftstorm.harness.cluster.harm import Durable, Wound, draw_wound, patterns, too_many
 from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import DiskFailure, Evidence, Harm, Stored
+from raftstorm.harness.shell.corruption import Durable, Wound, draw_wound, patterns, too_many
 from raftstorm.harness.shell.inspect import GONE, signal
 from raftstorm.harness.shell.processes import ANSWER_TIMEOUT_S, ASK_AGAIN_S, ShellProcesses
 from raftstorm.harness.shell.server import printed

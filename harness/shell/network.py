@@ -16,7 +16,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Evidence, Link, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.barrier import Barrier, PacketFilter
 from raftstorm.harness.shell.probe import REACHED, SILENT
 from raftstorm.harness.shell.shell import Trouble, by_name, evidence

@@ -15,8 +15,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster import IN_FORCE, Evidence, Hindrance, Link, Node
-from raftstorm.harness.on_nodes.hindrance import FREE, together
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import IN_FORCE, Evidence, Link
+from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance, together
 from raftstorm.harness.shell.network import by_link
 from raftstorm.harness.shell.probe import SILENT, address, probe
 from raftstorm.harness.shell.program import call

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.shell.probe_ports import USUAL, ProbePorts
 from raftstorm.harness.shell.shell import run, script
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
-from raftstorm.harness.cluster import Evidence, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state, signal, starved_s
 from raftstorm.harness.shell.shell import Details, Trouble, by_name, on_each
 from raftstorm.harness.system import System, patience_s

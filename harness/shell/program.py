@@ -7,8 +7,8 @@ import shlex
 from collections.abc import Mapping
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.control.receiving import receiving
+from raftstorm.harness.node import Node
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.shell.shell import run
 

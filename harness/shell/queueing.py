@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER
 from raftstorm.harness.shell.firewall import QUEUES, Chains, our_chains, queue_rules

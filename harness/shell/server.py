@@ -11,9 +11,9 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Finished, Node
-from raftstorm.harness.cluster.layout import Layout
 from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.layout import Layout
 
 START_TIMEOUT_S: Final = 60.0
 LOG: Final = "node.log"

@@ -6,7 +6,8 @@ import shlex
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any
 
-from raftstorm.harness.cluster import Evidence, Finished, Node
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Capabilities, DiskFailure, Evidence, Harm, Hindrance, Link, Stored
-from raftstorm.harness.cluster.harm import patterns, too_many
-from raftstorm.harness.on_nodes.hindrance import together
+from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Link, Stored
+from raftstorm.harness.on_nodes.hindrance import Hindrance, together
+from raftstorm.harness.shell.corruption import patterns, too_many
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Damage
 from raftstorm.harness.simulation.machine import DiskSpeed, Machine

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.cluster import Control, Finished, Node
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.node import Control, Finished, Node
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.simulation.network import Network
 from raftstorm.harness.simulation.safety import Safety

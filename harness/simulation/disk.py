@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final
 
-from raftstorm.harness.cluster import DiskFailure, Harm
-from raftstorm.harness.cluster.harm import ANY, Durable, draw_wound
+from raftstorm.harness.node.capabilities import DiskFailure, Harm
+from raftstorm.harness.shell.corruption import ANY, Durable, draw_wound
 
 SECTOR_BYTES: Final = 512
 

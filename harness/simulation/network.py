@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final, Protocol
 
-from raftstorm.harness.cluster import Hindrance, Link
-from raftstorm.harness.on_nodes.hindrance import FREE
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance
 from raftstorm.harness.simulation.witness import Witness
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 from raftstorm.node_image.driver.wire import PeerMessage, decode, encode

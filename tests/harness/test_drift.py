@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.faketime import faketime_path
-from raftstorm.harness.cluster.layout import Layout
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.layout import Layout
 from raftstorm.harness.run.config.clock_drift import clock_rates, verify_drift
 from raftstorm.harness.system import Status
 from raftstorm.harness.world import World

@@ -18,7 +18,7 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.session import Locks, Transactions, offers
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.world.real import RealWorld

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.base_system import BaseSystem
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.line_session import LineSession
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Bug, Definite, Indefinite, KeyValue, Status
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld

@@ -11,7 +11,7 @@ import docker
 import pytest
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.cluster.layout import CLIENT_PORT, PEER_PORT
+from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT
 from tests.command import command
 from tests.harness.flows import flows_in
 from tests.harness.whole_runs import QUICK, ROOT, finish, left, lines, run, start, wait

@@ -13,7 +13,7 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster.layout import CLIENT_PORT, PEER_PORT
+from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT
 from tests.command import command
 from tests.harness.flows import End, Flow, flows_in
 from tests.harness.own_server import check

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cluster.faketime import faketime_path
-from raftstorm.harness.systems.raft.source import shipped_source
+from raftstorm.harness.node.bundle import shipped_source
 
 TOOLS = shipped_source() / "bin"
 LISTENS = """

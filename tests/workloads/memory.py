@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.cluster import Finished, Node
+from raftstorm.harness.node import Finished, Node
 from raftstorm.harness.session import Number
 from raftstorm.harness.system import Answer, Bug, Definite, Indefinite, Refused, Status
 from raftstorm.harness.systems.raft.client import Numbered

@@ -24,7 +24,6 @@ import docker.errors
 import paramiko
 from docker.types import Mount
 
-from raftstorm.harness.cluster import Capabilities, Node
 from raftstorm.harness.cluster.cleanup import remove_run
 from raftstorm.harness.cluster.docker.engine import KEEP_LABEL, NODE_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
 from raftstorm.harness.cluster.docker.fuse import DEVICE
@@ -32,12 +31,14 @@ from raftstorm.harness.cluster.docker.image import require
 from raftstorm.harness.cluster.docker.limits import ContainerLimits
 from raftstorm.harness.cluster.docker.podman import limit, name_and_version
 from raftstorm.harness.cluster.docker.published import LOOPBACK, at, check_reached, port_of, published_at
-from raftstorm.harness.cluster.layout import CLIENT_PORT, IMAGE, PEER_PORT
 from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.cluster.together import all_of, to_the_end
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.control.ssh import Endpoint, SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities
+from raftstorm.harness.node.layout import CLIENT_PORT, IMAGE, PEER_PORT
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.disks import wait_for_disk
 from raftstorm.harness.system import System

@@ -17,8 +17,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.cluster import Evidence, Node, Processes
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence, Processes
 from raftstorm.harness.on_nodes import hunger
 from raftstorm.harness.shell.inspect import GONE, process_state, state_command, state_letter
 from raftstorm.harness.shell.program import TIMEOUT_S

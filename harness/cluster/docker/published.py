@@ -22,8 +22,8 @@ import docker.errors
 
 from raftstorm.harness.cluster.docker.address import find
 from raftstorm.harness.cluster.docker.engine import ssh_host, told
-from raftstorm.harness.cluster.layout import CLIENT_PORT
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node.layout import CLIENT_PORT
 
 LOOPBACK: Final = "127.0.0.1"
 _DIAL_S: Final = 5.0

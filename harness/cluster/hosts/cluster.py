@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
 
-from raftstorm.harness.cluster import Capabilities, Node
 from raftstorm.harness.cluster.docker.image.context import host_archive
 from raftstorm.harness.cluster.hosts import claim as claims
 from raftstorm.harness.cluster.hosts.chains import RunChains
@@ -24,10 +23,12 @@ from raftstorm.harness.cluster.hosts.claim import MARK, Claim, new_claim, on, re
 from raftstorm.harness.cluster.hosts.examine import QUEUES_TEST, USUALLY_GIVEN_OUT, base_of, check, look
 from raftstorm.harness.cluster.hosts.inventory import Host, Inventory
 from raftstorm.harness.cluster.hosts.lines import Lines
-from raftstorm.harness.cluster.layout import Layout, under
 from raftstorm.harness.cluster.together import all_of, to_the_end
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities
+from raftstorm.harness.node.layout import Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.barrier import PacketFilter
 from raftstorm.harness.shell.network import ShellNetwork

@@ -24,9 +24,9 @@ import paramiko
 
 from raftstorm.checkers.wording import plainly
 from raftstorm.harness.cluster.hosts.keys import below, known_host_keys, pinned_host_key, private_key
-from raftstorm.harness.cluster.layout import CLIENT_PORT, PEER_PORT
 from raftstorm.harness.control.known_hosts import SSH_PORT
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT
 from raftstorm.harness.toml_file import TomlFile, check_names, ended, read_toml
 
 SUDO: Final = "sudo"

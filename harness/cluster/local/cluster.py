@@ -12,10 +12,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster import Capabilities, Node
 from raftstorm.harness.cluster.demands import look_for, missing
 from raftstorm.harness.cluster.faketime import faketime_path
-from raftstorm.harness.cluster.layout import Layout, under
 from raftstorm.harness.cluster.local import folders, frail
 from raftstorm.harness.cluster.local.disks import LocalDisks
 from raftstorm.harness.cluster.local.line import RelayLine, start_relay
@@ -29,11 +27,14 @@ from raftstorm.harness.cluster.local.resets import LocalResets
 from raftstorm.harness.cluster.together import all_of
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.bundle import shipped_source
+from raftstorm.harness.node.capabilities import Capabilities
+from raftstorm.harness.node.layout import Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.server import PID_FILE
 from raftstorm.harness.system import System
-from raftstorm.harness.systems.raft.source import shipped_source
 from raftstorm.harness.world import World
 
 _OURS: Final = ("python3-msgpack",)

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster import DiskFailure, Evidence, Node
-from raftstorm.harness.cluster.harm import Durable, Wound
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import DiskFailure, Evidence
+from raftstorm.harness.shell.corruption import Durable, Wound
 from raftstorm.harness.shell.disks import HarmedDisks
 from raftstorm.harness.shell.shell import Details, Trouble, evidence
 from raftstorm.harness.system import System

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.cluster.docker.fuse import DEVICE
-from raftstorm.harness.cluster.layout import Layout
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node.layout import Layout
 from raftstorm.harness.shell.server import last_words
 
 _DEBIANS: Final = Path("/usr/lib/python3/dist-packages")

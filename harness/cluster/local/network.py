@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.local.line import RelayLine
 from raftstorm.harness.cluster.local.probe import probe
 from raftstorm.harness.cluster.local.relay.commands import Cut, Heal, Look
+from raftstorm.harness.node import Node
 
 
 class RelayBarrier:

@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Evidence, Hindrance, Link, Node
 from raftstorm.harness.cluster.local.line import RelayLine
 from raftstorm.harness.cluster.local.probe import measure
 from raftstorm.harness.cluster.local.relay.commands import Calm, Look, PathState, Slow
-from raftstorm.harness.on_nodes.hindrance import FREE, together
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence, Link
+from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance, together
 from raftstorm.harness.shell.network import by_link
 from raftstorm.harness.shell.shell import Trouble, by_name, evidence
 from raftstorm.harness.world import World

@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from raftstorm.harness.cluster import Evidence, Link
 from raftstorm.harness.cluster.local.line import RelayLine
 from raftstorm.harness.cluster.local.packets import link_of
 from raftstorm.harness.cluster.local.relay.commands import Calm, Look, PathState, Reset
+from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.shell import evidence
 from raftstorm.harness.world import World
 

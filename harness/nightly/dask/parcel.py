@@ -17,7 +17,7 @@ import msgspec
 
 from raftstorm.harness.nightly.ending import Made
 from raftstorm.harness.nightly.plan import Run
-from raftstorm.harness.systems.raft.source import node_files
+from raftstorm.harness.node.bundle import node_files
 from raftstorm.results.errors import StoreError
 from raftstorm.results.junit import write_junit
 from raftstorm.results.night.record import Ended, Tested

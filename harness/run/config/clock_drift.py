@@ -14,8 +14,8 @@ from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import PROGRAMS, last_words
 from raftstorm.harness.system import RunsProgram, System
 

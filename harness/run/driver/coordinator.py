@@ -18,13 +18,14 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
-from raftstorm.harness.cluster import Capabilities, Node
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.feed import feed
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.nemesis.schedule import Timed, draw_schedule, turned
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.final_states import CONVERGENCE_TIMEOUT_S, States, collect_final_states
 from raftstorm.harness.run.driver.interpreter import Interpreter

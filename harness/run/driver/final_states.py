@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Held, TellsState
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather

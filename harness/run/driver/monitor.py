@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Status, System
 from raftstorm.harness.world import Task, World
 

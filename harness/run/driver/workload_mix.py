@@ -14,9 +14,9 @@ from typing import Final
 
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Client, ClientFactory, Completion, Invocation
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.generator import Generator
 from raftstorm.harness.generator.base import NS
+from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
 from raftstorm.harness.system import System

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.etcd.connection import EtcdConnection, dial
 from raftstorm.harness.systems.etcd.errors import NO_HELLO, REFUSED, TIMEOUT

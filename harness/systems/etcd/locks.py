@@ -21,7 +21,7 @@ from contextlib import suppress
 from math import ceil
 from typing import Final
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.calls import Calls, Session

@@ -22,8 +22,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftstorm.harness.cluster import Evidence, Node
 from raftstorm.harness.errors import ServerEnded
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Definite, Indefinite, Status
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.calls import Calls

@@ -15,8 +15,9 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.harness.cluster import Membership, Node, Processes
 from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Membership, Processes
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.shell.server import end_server, log_path, remove_data, server_pid, start_server
 from raftstorm.harness.system import Bug, Definite, Held, Indefinite, Program, Status

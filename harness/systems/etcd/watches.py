@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.calls import Session

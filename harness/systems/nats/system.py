@@ -16,8 +16,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.base_system import BaseSystem
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.system import Definite, Held, Indefinite, Program, Status
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial

@@ -17,7 +17,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from pamqp.commands import Basic, Queue
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.rabbitmq import errors
 from raftstorm.harness.systems.rabbitmq.connection import RabbitConnection, dial

@@ -11,8 +11,8 @@ import re
 import shlex
 from typing import Final, NamedTuple
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.node import Node
 
 QUEUE: Final = "raftstorm"
 COOKIE: Final = "raftstorm"

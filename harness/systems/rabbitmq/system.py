@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.harness.base_system import BaseSystem
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.system import Status
 from raftstorm.harness.systems.rabbitmq.connection import dial

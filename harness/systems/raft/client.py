@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 from zlib import crc32
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.session import Number
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft.connection import RaftConnection, dial

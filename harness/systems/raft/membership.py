@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster import Evidence, Node
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft.client import RaftKeyValue
 from raftstorm.harness.world import World

@@ -21,7 +21,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from raftstorm.harness.cluster import IN_FORCE, Evidence, Node, Processes
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import IN_FORCE, Evidence, Processes
 from raftstorm.harness.systems.raft.membership import ASK_AGAIN_S, PATIENCE_S, RaftMembership, term_of
 from raftstorm.harness.world import World
 

@@ -17,7 +17,9 @@ from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.client import READ_MODES
-from raftstorm.harness.cluster import Membership, Node, Processes, Stored
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.bundle import node_files, pack, shipped_source
+from raftstorm.harness.node.capabilities import Membership, Processes, Stored
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.shell.server import do, log_path, remove_data, server_pid, start_server
 from raftstorm.harness.system import Bug, Definite, Held, Indefinite, Status
@@ -25,7 +27,7 @@ from raftstorm.harness.systems.raft.client import RaftKeyValue
 from raftstorm.harness.systems.raft.errors import BAD_REQUEST
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
-from raftstorm.harness.systems.raft.source import bugs_of, node_files, pack, shipped_source
+from raftstorm.harness.systems.raft.source import bugs_of
 from raftstorm.harness.world import World
 
 CONFIG: Final = "node.json"

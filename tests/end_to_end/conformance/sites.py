@@ -24,7 +24,6 @@ from typing import Any, Final, Protocol
 from uuid import uuid4
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster import Capabilities, Evidence, Node
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
@@ -36,6 +35,8 @@ from raftstorm.harness.cluster.local import folders, frail
 from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.cluster.local.marks import marked
 from raftstorm.harness.nemesis.fault import Injection, View
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.session import lacking

@@ -15,11 +15,11 @@ from collections.abc import Callable, Collection, Iterator
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster import Capabilities
 from raftstorm.harness.cluster.local import frail
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.some_variants import SomeVariants, possible
+from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, available_capabilities, limited_variants
 from tests.end_to_end.conformance import checks
 from tests.end_to_end.conformance.sites import PLACES, Check, Site, on_local, on_one_local

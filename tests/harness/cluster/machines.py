@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
-from raftstorm.harness.cluster import Finished, Link, Node
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.on_nodes.packets.fate import Channel
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER

@@ -10,8 +10,9 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from raftstorm.harness.cluster import Capabilities, DiskFailure, Disks, Evidence, Finished, Harm, Node, Power, Stored
 from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Disks, Evidence, Harm, Power, Stored
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.disks import wait_for_disk
 from tests.harness.cluster.machines import Machine, Site

@@ -10,12 +10,13 @@ from uuid import uuid4
 import docker
 import pytest
 
-from raftstorm.harness.cluster import Node, cleanup
+from raftstorm.harness.cluster import cleanup
 from raftstorm.harness.cluster.cleanup import Cleaned, clean_crashed
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.engine import RUN_LABEL, connect
 from raftstorm.harness.cluster.docker.image import require
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.node import Node
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 from tests.answering import answering

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster import Harm, Stored
-from raftstorm.harness.cluster.harm import ANY, Durable, draw_wound, patterns, too_many
+from raftstorm.harness.node.capabilities import Harm, Stored
+from raftstorm.harness.shell.corruption import ANY, Durable, draw_wound, patterns, too_many
 
 RAFT = plugins.load("system", "raft")
 FILES = [

@@ -7,9 +7,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from raftstorm.harness.cluster import Evidence, Finished, Node
 from raftstorm.harness.cluster.docker.limits import HEADROOM_BYTES, ContainerLimits, Group, parsed, why_none
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.world.virtual import VirtualWorld
 
 MACHINE_KIB = 8_000_000

@@ -7,9 +7,9 @@ from typing import Any, TypeVar
 
 import pytest
 
-from raftstorm.harness.cluster import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.node.capabilities import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import drop_counts, our_chains
 from tests.harness.cluster.machines import Site

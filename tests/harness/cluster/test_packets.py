@@ -8,9 +8,10 @@ from typing import Any, TypeVar
 
 import pytest
 
-from raftstorm.harness.cluster import Evidence, Hindrance, Link, Packets
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.node.capabilities import Evidence, Link, Packets
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import Chains, queue_rules
 from raftstorm.harness.shell.packets import ShellPackets

@@ -18,7 +18,6 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster import DiskFailure, Harm, Stored
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.local import frail
 from raftstorm.harness.errors import ControlError
@@ -27,6 +26,7 @@ from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.replace import FAULT as REPLACE
 from raftstorm.harness.nemesis.some_variants import SomeVariants
+from raftstorm.harness.node.capabilities import DiskFailure, Harm, Stored
 from raftstorm.harness.run.config.backends import available_capabilities
 from raftstorm.harness.shell.disks import POWER_ON, ask
 from raftstorm.harness.systems.raft.system import config_path

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Hindrance, Link, Stored
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Begin, End
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
@@ -25,6 +24,8 @@ from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.restart import FAULT as RESTART
 from raftstorm.harness.nemesis.restart import Rolling, Storm
+from raftstorm.harness.node.capabilities import Link, Stored
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from tests.harness.nemesis.test_nemesis import after, stage
 from tests.harness.nemesis.test_plans import FIVE
 

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.cluster import Link
 from raftstorm.harness.nemesis import grudges
 from raftstorm.harness.nemesis.targets import majority
+from raftstorm.harness.node.capabilities import Link
 
 
 def cut_pairs(links: grudges.Links) -> str:

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Evidence
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import NoTarget, View
 from raftstorm.harness.nemesis.membership import FAULT, HandingOver, Leaving
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.world.virtual import VirtualWorld

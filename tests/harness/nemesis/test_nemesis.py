@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults import coverage
-from raftstorm.harness.cluster import Capabilities, Evidence
 from raftstorm.harness.errors import BadInput, CannotRun, HealFailed
 from raftstorm.harness.nemesis import (
     Begin,
@@ -26,6 +25,7 @@ from raftstorm.harness.nemesis import (
     load_kinds,
 )
 from raftstorm.harness.nemesis.nemesis import leader_of
+from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder

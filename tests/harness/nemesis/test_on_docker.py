@@ -11,7 +11,6 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster import Evidence
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.nemesis import grudges
 from raftstorm.harness.nemesis.clock import DRIFT_STEP_S, Jump
@@ -20,6 +19,7 @@ from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
 from raftstorm.harness.nemesis.membership import HandingOver
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
+from raftstorm.harness.node.capabilities import Evidence
 from tests.end_to_end.conformance.checks import off_by_s
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, proven
 

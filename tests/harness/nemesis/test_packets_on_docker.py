@@ -11,9 +11,11 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster import Evidence, Hindrance, Link, Node
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence, Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.shell.packets import ShellPackets
 from raftstorm.harness.shell.probe import address
 from raftstorm.harness.world.real import RealWorld

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Capabilities, Evidence, Replacements
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import NoTarget, View
 from raftstorm.harness.nemesis.grudges import components
 from raftstorm.harness.nemesis.replace import FAULT, Replacement
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, Replacements
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from tests.harness.simulation.small import follower, lead, pass_time, run, started

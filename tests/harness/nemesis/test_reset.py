@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Link
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import NoTarget, View
 from raftstorm.harness.nemesis.reset import EVERY_S, FAULT, Resetting
+from raftstorm.harness.node.capabilities import Link
 
 NODES = ("n1", "n2", "n3")
 VIEW = View(NODES, leader="n2")

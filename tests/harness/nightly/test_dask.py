@@ -20,8 +20,8 @@ import pytest
 
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.nightly.cells import Cell
+from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.systems.raft.source import shipped_source
 from raftstorm.results.night.record import Came, Ended, identity, lines
 from tests.command import command
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.nightly.old_sources import old_sources
-from raftstorm.harness.systems.raft.source import shipped_source
+from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.results.night.journal import read_earlier, read_night
 from raftstorm.results.night.slower import slower
 from tests.command import command

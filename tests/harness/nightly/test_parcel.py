@@ -11,10 +11,10 @@ from raftstorm.harness.nightly.dask import parcel as module
 from raftstorm.harness.nightly.dask.parcel import Parcel, back, packed_node, received, unpack
 from raftstorm.harness.nightly.ending import Made, broken
 from raftstorm.harness.nightly.plan import Run
+from raftstorm.harness.node.bundle import node_files, shipped_source
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.record import record
-from raftstorm.harness.systems.raft.source import node_files, shipped_source
 from raftstorm.results.night.record import Tested
 from raftstorm.results.store import RunFolder, create
 

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Capabilities, DiskFailure, Evidence, Harm, Hindrance, Link
+from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster

@@ -13,9 +13,9 @@ import pytest
 
 import raftstorm.node_image.raft
 from raftstorm.harness import node_loader
+from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.systems.raft.source import shipped_source
 from tests.command import command
 from tests.harness.exploring.simulated import experiment
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.cluster import DiskFailure, Harm, Stored
+from raftstorm.harness.node.capabilities import DiskFailure, Harm, Stored
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk import SECTOR_BYTES, Disk, DiskError
 from raftstorm.harness.simulation.machine import Machine

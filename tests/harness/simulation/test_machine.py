@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import DiskFailure, Harm
+from raftstorm.harness.node.capabilities import DiskFailure, Harm
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.world.virtual import NS

@@ -10,8 +10,8 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.cluster import Link
 from raftstorm.harness.exploring.trial import Trial, judge_simulated, run_trial
+from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.driver.final_states import collect_final_states, compare_states
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.cluster import Hindrance, Link
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.network import DELAY_S, FREE, Network
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 from raftstorm.node_image.raft.messages import PreVoteResponse

@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from raftstorm.harness.cluster import Hindrance, Link
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from tests.harness.simulation.small import follower, lead, make, pass_time, started
 from tests.harness.simulation.test_watch import watched

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from raftstorm.harness.cluster import Link
+from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from tests.harness.simulation.small import follower, lead, make, pass_time, started
 

@@ -10,7 +10,7 @@ import pytest
 
 from benchmarks.situations.onlooker import Situations
 from benchmarks.situations.rules import RULES
-from raftstorm.harness.cluster import Link
+from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.node_image.raft import Raft, Role
 from raftstorm.node_image.raft.messages import TimeoutNow

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.harness.cluster import Hindrance, Link, Membership
+from raftstorm.harness.node.capabilities import Link, Membership
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import DiskSpeed

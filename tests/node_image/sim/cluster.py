@@ -8,7 +8,8 @@ from dataclasses import replace
 from itertools import permutations
 from typing import Any
 
-from raftstorm.harness.cluster import Hindrance, Link
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import Feed, Machine, Oscillator
 from raftstorm.harness.simulation.network import DELAY_S, FREE

@@ -6,7 +6,8 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-from raftstorm.harness.cluster import Hindrance, Link
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.machine import SOUND, DiskSpeed, Machine
 from raftstorm.harness.simulation.network import FREE
 from raftstorm.node_image.driver.node import Node

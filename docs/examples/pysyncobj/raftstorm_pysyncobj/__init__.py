@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from raftstorm.harness.base_system import BaseSystem
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.line_session import LineSession
+from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.system import Answer, Definite, Indefinite, Status
 from raftstorm.harness.world import World

@@ -13,7 +13,7 @@ from hashlib import sha256
 from typing import Final
 
 from raftstorm.harness.cluster.faketime import LIBRARY, faketime_library
-from raftstorm.harness.systems.raft.source import node_files, pack, shipped_source
+from raftstorm.harness.node.bundle import node_files, pack, shipped_source
 
 _SCRIPTS: Final = "rootfs/usr/local/bin/"
 _HASH_DIGITS: Final = 12

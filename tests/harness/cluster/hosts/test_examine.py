@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from raftstorm.harness.cluster import Finished
 from raftstorm.harness.cluster.faketime import faketime_machine
 from raftstorm.harness.cluster.hosts.examine import BASE_OF_ROOT, base_of, check, look
 from raftstorm.harness.cluster.hosts.inventory import Host
 from raftstorm.harness.control.keys import generate
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Finished
 
 DEMANDS = {"python3-msgpack": "python3 -c 'import msgpack'"}
 TOOLS = ["tar", "setsid", "tail", "env", "python3-msgpack", "iptables", "iptables-restore"]

@@ -15,7 +15,7 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster import Hindrance, Link, owner
+from raftstorm.harness.cluster import owner
 from raftstorm.harness.cluster.hosts import cleanup
 from raftstorm.harness.cluster.hosts.cleanup import clean_hosts
 from raftstorm.harness.cluster.hosts.cluster import HostsCluster
@@ -23,6 +23,8 @@ from raftstorm.harness.cluster.hosts.inventory import read_inventory
 from raftstorm.harness.cluster.hosts.lines import Lines
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.errors import CannotRun, ControlError
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 from tests.answering import answering

@@ -18,7 +18,7 @@ import pytest
 
 from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.cluster.hosts import on_host
-from raftstorm.harness.cluster.layout import under
+from raftstorm.harness.node.layout import under
 
 CHAINS = "raftstorm-abc123-"
 DEVICES = "rsabc123-"

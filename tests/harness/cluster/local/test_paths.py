@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Hindrance, Link
 from raftstorm.harness.cluster.local.packets import LocalPackets
 from raftstorm.harness.cluster.local.relay import paths
 from raftstorm.harness.cluster.local.relay.paths import Path
+from raftstorm.harness.node.capabilities import Link
+from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.world.real import RealWorld
 

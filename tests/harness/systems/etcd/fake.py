@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import h11
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.world import Connection, Disconnected

@@ -12,8 +12,8 @@ from shutil import which
 
 import pytest
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.cluster.local.ports import HOST, Ports
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.calls import Calls

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Evidence, Node
 from raftstorm.harness.errors import ServerEnded
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Status
 from raftstorm.harness.systems.etcd.keys import DELETE
 from raftstorm.harness.systems.etcd.membership import (

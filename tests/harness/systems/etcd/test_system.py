@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Finished, Node
-from raftstorm.harness.cluster.layout import under
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.layout import under
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.session import lacking
 from raftstorm.harness.system import Held, Status

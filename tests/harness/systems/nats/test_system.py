@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Node
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.system import Held, Status
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM

@@ -13,7 +13,7 @@ from pamqp.commands import Basic, Channel, Confirm, Connection, Queue
 from pamqp.frame import frame_parts, marshal, unmarshal
 from pamqp.header import ContentHeader
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.rabbitmq.session import RabbitSession
 from raftstorm.harness.world import Connection as Stream

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Finished, Node
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.node import Finished, Node
 
 pytest.importorskip("pamqp")
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.system import patience_s
 from raftstorm.harness.systems.raft import SYSTEM as RAFT

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.harness.cluster import Node
+from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.systems.raft.client import RaftKeyValue

@@ -11,12 +11,13 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster import Finished, Node
-from raftstorm.harness.cluster.layout import IMAGE, Layout, under
 from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node.bundle import node_files, shipped_source
+from raftstorm.harness.node.layout import IMAGE, Layout, under
 from raftstorm.harness.system import Bug
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.harness.systems.raft.source import bugs_of, node_files, shipped_source
+from raftstorm.harness.systems.raft.source import bugs_of
 from raftstorm.harness.world.virtual import VirtualWorld
 
 DONE = Finished(0, "", "")

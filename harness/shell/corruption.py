@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.cluster import Harm, Stored
+from raftstorm.harness.node.capabilities import Harm, Stored
 from raftstorm.harness.system import NamesFiles, System
 
 ANY: Final = ("*",)
