@@ -54,11 +54,11 @@ def failure(system: str, judge: str, anomaly: Mapping[str, Any], rule: str = "")
 
 def failures(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> Iterator[tuple[Failure, str]]:
     """Those of a stored run, each with the words of its clearest anomaly. From run.json and verdict.json."""
-    for found, texts in told_by_failure(run, verdict).items():
+    for found, texts in texts_by_failure(run, verdict).items():
         yield found, texts[0]
 
 
-def told_by_failure(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> dict[Failure, list[str]]:
+def texts_by_failure(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> dict[Failure, list[str]]:
     """The same, with the words of all its anomalies. What the run's causes are shown by comes first."""
     system = plain(mapping(run.get("options")).get("system") or "raft", 80)
     told: dict[Failure, list[str]] = {}

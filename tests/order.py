@@ -48,12 +48,12 @@ WAITING: Final = (
 """Files with real nodes, the longest first. `pytest --durations=60` shows who belongs here, and who below."""
 
 COMPUTING: Final = (
-    "tests/harness/nightly/test_dask.py",
+    "tests/harness/batch/test_dask.py",
     "tests/harness/simulation/test_simulate.py",
     "tests/harness/live/virtual/test_session.py",
     "tests/harness/nightly/test_nightly_command.py",
     "tests/node_image/raft/test_safety.py",
-    "tests/harness/nightly/test_pairs.py",
+    "tests/harness/nightly/test_paired_runs.py",
     "tests/harness/live/virtual/test_travel.py",
     "tests/test_wheel.py",
     "tests/harness/simulation/test_changed_node.py",

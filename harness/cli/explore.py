@@ -16,16 +16,16 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
+from raftstorm.harness.batch.progress import SearchProgress, fault_words, virtual_words
+from raftstorm.harness.batch.runner import Pool, interruptible
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, search_options
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.dispatch import MAX_SEED
-from raftstorm.harness.exploring.book import ROOT, Book, Search, create_book, open_book
-from raftstorm.harness.exploring.explorer import Explorer, Tally
-from raftstorm.harness.exploring.pool import Pool, interruptible
-from raftstorm.harness.exploring.show import SearchProgress, fault_words, virtual_words
-from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, replay_command
+from raftstorm.harness.exploring.explorer import Explorer, SearchTotals
+from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
+from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, run_command
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
@@ -101,7 +101,7 @@ def explore(
     given = {name.replace("_", "-"): value for name, value in options.items() if value is not None}
     if resume is not None:
         _refuse(given | {"seed": seed, "name": name, "learn" if learns else "blind": learns})
-        book = open_book(resume)
+        book = open_search(resume)
         experiment = _experiment(book.search.options)
     else:
         if learns:
@@ -127,11 +127,11 @@ def _refuse(given: Mapping[str, Any]) -> None:
             raise BadInput(f"--resume goes on with a search as it was begun: leave --{name} out.")
 
 
-def _new_book(given: Mapping[str, Any], seed: int | None, name: str | None) -> Book:
+def _new_book(given: Mapping[str, Any], seed: int | None, name: str | None) -> SearchStore:
     first_seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     folder = ROOT / (name or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{first_seed}")
-    search = Search(options=dict(given), first_seed=first_seed, version=version("raftstorm"))
-    return create_book(folder, search)
+    search = SearchSettings(options=dict(given), first_seed=first_seed, version=version("raftstorm"))
+    return create_search(folder, search)
 
 
 def _experiment(options: Mapping[str, Any]) -> Experiment:
@@ -157,7 +157,7 @@ Made = list[tuple[Path | None, str, Outcome]]
 """Findings: the run folder (None: there was no room for one), the command that makes it again, what was found."""
 
 
-def _explore(experiment: Experiment, book: Book, limits: Limits) -> tuple[Tally, Made, Session]:
+def _explore(experiment: Experiment, book: SearchStore, limits: Limits) -> tuple[SearchTotals, Made, Session]:
     began = time.monotonic()
     progress = SearchProgress(now_s=lambda: time.monotonic() - began)
     made: Made = []
@@ -186,9 +186,11 @@ def _is_over(limits: Limits, begun: int, now_s: float) -> bool:
     )
 
 
-def _keep(experiment: Experiment, outcome: Outcome, book: Book, shown: Display) -> tuple[Path | None, str, Outcome]:
+def _keep(
+    experiment: Experiment, outcome: Outcome, book: SearchStore, shown: Display
+) -> tuple[Path | None, str, Outcome]:
     """Makes it again, with all that a run folder holds."""
-    command = replay_command(experiment)
+    command = run_command(experiment)
     try:
         path: Path | None = _made_again(experiment, outcome, book, command, shown)
         where = str(path)
@@ -198,7 +200,7 @@ def _keep(experiment: Experiment, outcome: Outcome, book: Book, shown: Display) 
     return path, command, outcome
 
 
-def _made_again(experiment: Experiment, outcome: Outcome, book: Book, command: str, shown: Display) -> Path:
+def _made_again(experiment: Experiment, outcome: Outcome, book: SearchStore, command: str, shown: Display) -> Path:
     from raftstorm.harness.simulation.record import record
 
     folder = create(book.runs, f"trial-{outcome.number}-seed-{outcome.seed}")
@@ -215,7 +217,7 @@ def words(outcome: Outcome) -> str:
     return f"{first.checker}: {first.kind}: {first.text.splitlines()[0]}" + (f" (and {more} more)" if more else "")
 
 
-def _summary(book: Book, tally: Tally, made: Made, session: Session) -> str:
+def _summary(book: SearchStore, tally: SearchTotals, made: Made, session: Session) -> str:
     lines = [
         f"{tally.runs} runs ({tally.unknown} unknown), {virtual_words(tally.virtual_s)}, {session.seconds:.0f} s: "
         f"{tally.states} distinct states, {fault_words(tally)}",
@@ -239,7 +241,7 @@ def _done_words(done: Mapping[str, float | None]) -> str:
     return " and ".join(filter(None, (seconds, runs)))
 
 
-def _object(book: Book, tally: Tally, made: Made, session: Session) -> dict[str, Any]:
+def _object(book: SearchStore, tally: SearchTotals, made: Made, session: Session) -> dict[str, Any]:
     kept = {outcome.number: (None if path is None else str(path), command) for path, command, outcome in made}
     verdict = Verdict.INVALID if tally.findings else Verdict.UNKNOWN if tally.troubles else Verdict.VALID
     return {

@@ -15,11 +15,11 @@ from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
+from raftstorm.harness.batch.runner import Pool, Work, interruptible
 from raftstorm.harness.cli.options import debug_option, json_option, results_option, search_options
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.hunt import Hunt, Hunting, Record, Row, told
-from raftstorm.harness.exploring.pool import Pool, Work, interruptible
-from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, found_in, replay_command, run_trial
+from raftstorm.harness.exploring.hunt import BugResult, Hunt, HuntSettings, HuntStore, result_json
+from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, findings_in, run_command, run_trial
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
@@ -90,7 +90,7 @@ def hunt(
         path.unlink(missing_ok=True)
     asked = msgspec.json.decode(msgspec.json.encode(experiment))
     words = [name for name in ("workload", "nemesis") if given.get(name) in (None, ALL, USUAL)]
-    record = Record(path, Hunting(options=asked, first_seed=seed, version=version("raftstorm")), words)
+    record = HuntStore(path, HuntSettings(options=asked, first_seed=seed, version=version("raftstorm")), words)
     kept = {name: tuple(record.hunting.options[name]) for name in words}
     experiment = msgspec.structs.replace(experiment, **kept)
     with node_loader.use_node_source(experiment):
@@ -107,7 +107,7 @@ def hunt(
                 {
                     "store": str(path),
                     "interrupted": interrupted,
-                    "bugs": [told(row, _command(experiment, row)) for row in rows],
+                    "bugs": [result_json(row, _command(experiment, row)) for row in rows],
                 }
             )
         )
@@ -138,8 +138,8 @@ def _prey(catalogue: Mapping[str, Bug], names: Sequence[str], cluster: str) -> l
 
 
 def _hunt(
-    experiment: Experiment, record: Record, prey: Sequence[str | None], settings: Settings
-) -> tuple[list[Row], bool]:
+    experiment: Experiment, record: HuntStore, prey: Sequence[str | None], settings: Settings
+) -> tuple[list[BugResult], bool]:
     """What has come of each, and whether somebody interrupted the hunt."""
     began = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - began)
@@ -163,7 +163,7 @@ def _hunt(
     return [record.row(bug) for bug in prey if record.row(bug).runs], interrupted
 
 
-def _tick(progress: Progress, shown: Display, row: Row) -> None:
+def _tick(progress: Progress, shown: Display, row: BugResult) -> None:
     name = row.bug or NO_BUG
     if progress.phase != name:
         progress.begin(name)
@@ -211,24 +211,24 @@ def _outcome(verdict: Mapping[str, Any], trial: Trial, cpu_s: float) -> Outcome:
         number=trial.number,
         seed=seed,
         verdict=Verdict(verdict["verdict"]),
-        findings=found_in(verdict) if invalid else (),
+        findings=findings_in(verdict) if invalid else (),
         cpu_s=cpu_s,
         faults={fault["kind"]: fault["effective"] for fault in verdict["faults"]},
     )
 
 
-def _line(row: Row) -> str:
+def _line(row: BugResult) -> str:
     name, *cells = _cells(row)
     return f"{name}: " + ", ".join(f"{header} {cell}" for header, cell in zip(HEADERS[1:], cells, strict=True) if cell)
 
 
-def _table(rows: Sequence[Row]) -> str:
+def _table(rows: Sequence[BugResult]) -> str:
     return tabulate(
         [_cells(row) for row in rows], headers=HEADERS, maxcolwidths=[None, None, 40], disable_numparse=True
     )
 
 
-def _cells(row: Row) -> list[str]:
+def _cells(row: BugResult) -> list[str]:
     return [
         row.bug or NO_BUG,
         "yes" if row.found else "no",
@@ -245,14 +245,14 @@ def _seconds(seconds: float) -> str:
     return f"{seconds:.0f} s" if seconds else ""
 
 
-def _command(experiment: Experiment, row: Row) -> str | None:
+def _command(experiment: Experiment, row: BugResult) -> str | None:
     if row.found is None:
         return None
     left_out = () if experiment.cluster == "sim" else ("swarm",)
-    return replay_command(msgspec.structs.replace(experiment, bug=row.bug, seed=row.found.seed), left_out)
+    return run_command(msgspec.structs.replace(experiment, bug=row.bug, seed=row.found.seed), left_out)
 
 
-def _exit_code(rows: Sequence[Row], prey: Sequence[str | None]) -> int:
+def _exit_code(rows: Sequence[BugResult], prey: Sequence[str | None]) -> int:
     found = {row.bug for row in rows if row.found}
     if None in found:
         return 1

@@ -11,27 +11,27 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch import durations
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.nightly import durations
-from raftstorm.harness.nightly.book import NIGHT, ROOT, Book, begin, go_on, nights
-from raftstorm.harness.nightly.crews import CrewsHere
-from raftstorm.harness.nightly.keeping import forget, tidy
-from raftstorm.harness.nightly.night_file import NightFile, check_budget, read_night
+from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_config
 from raftstorm.harness.nightly.notify import notify
-from raftstorm.harness.nightly.outcome import silent_cells, verdict_of, why_not_green
-from raftstorm.harness.nightly.plan import Run, Shard, parse_shard, runs
-from raftstorm.harness.nightly.session import work
+from raftstorm.harness.nightly.plan import PlannedRun, Shard, parse_shard, plan_runs
+from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
+from raftstorm.harness.nightly.runners import CrewsHere
+from raftstorm.harness.nightly.session import run_session
 from raftstorm.harness.nightly.show import counts
+from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
+from raftstorm.harness.nightly.verdict import silent_cells, verdict_of, why_not_green
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.errors import StoreError
-from raftstorm.results.night.tell import SOURCES
-from raftstorm.results.night.tell import tell as morning_text
+from raftstorm.results.nightly.outputs import SOURCES
+from raftstorm.results.nightly.outputs import write_outputs as morning_text
 
 if TYPE_CHECKING:
-    from raftstorm.harness.nightly.dask.cluster import Cluster
+    from raftstorm.harness.batch.dask.executor import DaskCluster
 
 
 @click.command()
@@ -84,16 +84,16 @@ def nightly(
     else:
         book, file = _begun(results, night, part, budget_s, seed, cluster)
     budget_s = file.settings.budget_s if budget_s is None else budget_s
-    planned = runs(file.cells, book.plan.seed, book.plan.shard, book.runs)
+    planned = plan_runs(file.cells, book.plan.seed, book.plan.shard, book.runs)
     with book:
         try:
-            interrupted = work(book, planned, budget_s, file.settings.keep, cluster or CrewsHere())
+            interrupted = run_session(book, planned, budget_s, file.settings.keep, cluster or CrewsHere())
         except CannotRun:
             echo(f"{counts(book.ended)}; the night goes on with --resume", err=True)
             raise
-        tidy(book.folder, book.ended)
-        every = nights(results, night)
-        forget(every, file.settings.keep)
+        remove_unfinished(book.folder, book.ended)
+        every = result_folders(results, night)
+        remove_expired(every, file.settings.keep)
         summary = "\n".join([_told(book, every, file), *silent_cells(planned, book.ended)])
     echo(summary, err=as_json)
     verdict = verdict_of(planned, book.ended, file.settings.expected)
@@ -105,29 +105,29 @@ def nightly(
     raise click.exceptions.Exit(EXIT_INTERRUPTED if cut_short else EXIT_CODES[verdict])
 
 
-def _connected(workers: str) -> AbstractContextManager[Cluster]:
-    from raftstorm.harness.nightly.dask.cluster import connected  # an extra, which most nights do without
+def _connected(workers: str) -> AbstractContextManager[DaskCluster]:
+    from raftstorm.harness.batch.dask.executor import connect  # an extra, which most nights do without
 
-    return connected(workers)
+    return connect(workers)
 
 
 def _begun(
-    results: Path, night: str, part: Shard, budget_s: float | None, seed: int | None, cluster: Cluster | None
-) -> tuple[Book, NightFile]:
-    file = read_night(night)
+    results: Path, night: str, part: Shard, budget_s: float | None, seed: int | None, cluster: DaskCluster | None
+) -> tuple[NightlyStore, NightlyConfig]:
+    file = read_config(night)
     try:
         check_budget(file.cells, budget_s)
     except BadInput as error:
         raise BadInput(f"--budget: {error}.") from error
     if cluster is not None:
         cluster.check(file.cells)
-    return begin(results, night, file.text, seed, part), file
+    return create_store(results, night, file.text, seed, part), file
 
 
-def _resumed(results: Path, night: str, part: Shard, cluster: Cluster | None) -> tuple[Book, NightFile]:
+def _resumed(results: Path, night: str, part: Shard, cluster: DaskCluster | None) -> tuple[NightlyStore, NightlyConfig]:
     """With the file as it was when the night began."""
-    book = go_on(results, night, part)
-    file = read_night(str(book.folder / NIGHT), Path(book.plan.folder))
+    book = resume_store(results, night, part)
+    file = read_config(str(book.folder / CONFIG_FILE), Path(book.plan.folder))
     if cluster is not None:
         cluster.check(file.cells)
     with suppress(BadInput):
@@ -138,12 +138,12 @@ def _resumed(results: Path, night: str, part: Shard, cluster: Cluster | None) ->
 
 def _seconds(budget: str) -> float:
     try:
-        return durations.seconds(budget)
+        return durations.parse_duration(budget)
     except ValueError as error:
         raise BadInput(f"--budget: {error}.") from error
 
 
-def _told(book: Book, nights: Sequence[Path], file: NightFile) -> str:
+def _told(book: NightlyStore, nights: Sequence[Path], file: NightlyConfig) -> str:
     """The morning text. What cannot be written does not change what the night has found."""
     own = {Path(source) for cell in file.cells if (source := cell.experiment.node_source) is not None}
     try:
@@ -152,7 +152,7 @@ def _told(book: Book, nights: Sequence[Path], file: NightFile) -> str:
         return f"{counts(book.ended)}\n{error}"
 
 
-def _object(book: Book, planned: Sequence[Run], verdict: Verdict, interrupted: bool) -> dict[str, Any]:
+def _object(book: NightlyStore, planned: Sequence[PlannedRun], verdict: Verdict, interrupted: bool) -> dict[str, Any]:
     own = [one for one in book.ended if not one.canary]
     return {
         "verdict": verdict.value,

@@ -10,14 +10,14 @@ import click
 import msgspec
 
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.runner import interruptible
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.exploring.pinpoint import Failed, Pinpoint, failed, start
-from raftstorm.harness.exploring.pool import interruptible
-from raftstorm.harness.exploring.step import TRIES, Stopped
+from raftstorm.harness.exploring.change_point import TRIES, Stopped
+from raftstorm.harness.exploring.pinpoint import FailedRun, Pinpoint, load_failed_run, start
 from raftstorm.harness.run.progress import Progress, display
-from raftstorm.results.curve import FILE, Curve, drawn, save_curve
 from raftstorm.results.errors import StoreError
+from raftstorm.results.failure_curve import FILE, Curve, render_curve, save_curve
 from raftstorm.results.store import find
 
 EXIT_INTERRUPTED = 130
@@ -43,11 +43,11 @@ def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: boo
     \b
     Exit codes: 0 there is an answer ("no step" is one too), 3 could not run, 130 interrupted.
     """
-    told = failed(find(results, run))
+    told = load_failed_run(find(results, run))
     node_loader.check(told.plan.experiment)
     with node_loader.use_node_source(told.plan.experiment):
         curve = _searched(told, tries, jobs)
-    echo(drawn(curve), err=as_json)
+    echo(render_curve(curve), err=as_json)
     unkept: StoreError | None = None
     try:
         save_curve(told.folder.path, curve)
@@ -63,7 +63,7 @@ def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: boo
         raise click.exceptions.Exit(EXIT_INTERRUPTED)
 
 
-def _searched(told: Failed, tries: int, jobs: int | None) -> Curve:
+def _searched(told: FailedRun, tries: int, jobs: int | None) -> Curve:
     """Raises Abort if somebody ends it before anything is known."""
     began = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - began)

@@ -12,11 +12,11 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.runner import Pool, interruptible
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.exploring.pool import Pool, interruptible
-from raftstorm.harness.exploring.shrink import Failing, Shrinker, Story, failing
-from raftstorm.harness.exploring.trial import found_in, replay_command
+from raftstorm.harness.exploring.shrink import FailingRun, Scenario, Shrinker, capture_failing_run
+from raftstorm.harness.exploring.trial import findings_in, run_command
 from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
@@ -61,7 +61,7 @@ def shrink(
             shown.say(f"shrinking {source.path}")
             progress.begin("simulating")
             shown.refresh()
-            failed = failing(plan)
+            failed = capture_failing_run(plan)
             if failed is None:
                 raise BadInput(f"{source.name} does not fail (any more): there is nothing to shrink.")
             shrinker = Shrinker(
@@ -92,14 +92,14 @@ def _asked(folder: RunFolder) -> Plan:
     return create_plan(experiment, read_schedule(experiment))
 
 
-def _shrunk(shrinker: Shrinker, failed: Failing) -> Story | None:
+def _shrunk(shrinker: Shrinker, failed: FailingRun) -> Scenario | None:
     if not failed.story.script.operations:
         raise CannotRun("It fails before clients have done anything: nothing can be taken away.")
     story = shrinker.reproduce(failed)
     return None if story is None else shrinker.shrink(story, failed.after_s)
 
 
-def _tick(progress: Progress, shown: Display, shrinker: Shrinker, phase: str, story: Story | None) -> None:
+def _tick(progress: Progress, shown: Display, shrinker: Shrinker, phase: str, story: Scenario | None) -> None:
     if progress.phase != phase:
         progress.begin(phase)
     progress.note(f"{shrinker.runs} runs" + (f", smallest so far: {story}" if story is not None else ""))
@@ -117,14 +117,14 @@ def _not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -> NoR
     raise click.exceptions.Exit(NOT_REPRODUCED)
 
 
-def _keep(story: Story, source: RunFolder, results: Path, name: str | None) -> tuple[RunFolder, dict[str, Any], str]:
+def _keep(story: Scenario, source: RunFolder, results: Path, name: str | None) -> tuple[RunFolder, dict[str, Any], str]:
     """The run folder, what was judged of it, and the command that makes it again."""
     from raftstorm.harness.simulation.record import record
 
     folder = create(results, name or _free_name(results, f"{source.name}-{SMALL}"))
     schedule = folder.path / "schedule.toml"
     experiment = msgspec.structs.replace(story.experiment, schedule=_shown(schedule))
-    command = replay_command(experiment, REPLACED)
+    command = run_command(experiment, REPLACED)
     text = write_script(
         story.script, head=[f"The run {source.name}, made small: {story}. It is made again by:", command]
     )
@@ -150,12 +150,12 @@ def _tell(
     folder: RunFolder,
     verdict: Mapping[str, Any],
     command: str,
-    failed: Failing,
+    failed: FailingRun,
     shrinker: Shrinker,
-    small: Story,
+    small: Scenario,
     as_json: bool,
 ) -> None:
-    anomalies = found_in(verdict)
+    anomalies = findings_in(verdict)
     same = [found for found in anomalies if any(map(found.failure.may_be, failed.failures))]
     if not same:
         raise CannotRun(f"The small run in {folder.path} does not fail in the same way, though it did in memory.")

@@ -10,15 +10,15 @@ from itertools import count
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.exploring.book import Book
-from raftstorm.harness.exploring.pool import Pool
+from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome, Trial
 from raftstorm.harness.run.config.experiment import Experiment
 
 
 @dataclass
-class Tally:
+class SearchTotals:
     """The results of a search, of all its sessions together."""
 
     runs: int = 0
@@ -54,8 +54,10 @@ class Explorer:
     """`experiment`: that of every trial, without its seed. `ends`: called before each trial, with the number of runs in
     this session so far."""
 
-    def __init__(self, experiment: Experiment, book: Book, *, ends: Callable[[int], bool], keep_going: bool) -> None:
-        self.tally = Tally()
+    def __init__(
+        self, experiment: Experiment, book: SearchStore, *, ends: Callable[[int], bool], keep_going: bool
+    ) -> None:
+        self.tally = SearchTotals()
         self.unkept = ""
         """Why an outcome could not be stored: then no new trial begins."""
         self._experiment = experiment

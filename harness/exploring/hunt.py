@@ -1,7 +1,7 @@
 """The hunt: for each bug of the catalogue, run after run until it is found, with the same settings for all. The last
 run is for the node without bugs, in which nothing may be found.
 
-One line is kept for each run (`Step`), so a hunt can be stopped at any moment and continues with the next seed.
+One line is kept for each run (`HuntEntry`), so a hunt can be stopped at any moment and continues with the next seed.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.exploring.book import FORMAT, Lines, check_format
-from raftstorm.harness.exploring.pool import Pool
-from raftstorm.harness.exploring.trial import Found, Outcome, Trial
+from raftstorm.harness.exploring.search_store import FORMAT, Lines, check_format
+from raftstorm.harness.exploring.trial import Finding, Outcome, Trial
 from raftstorm.harness.run.config.experiment import Experiment
 
 
-class Hunting(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
+class HuntSettings(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
     """The first line: what all bugs have in common. `options`: of the experiment."""
 
     options: dict[str, Any]
@@ -29,23 +29,23 @@ class Hunting(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
     version: str
     format: int = 0
 
-    def as_kept(self, kept: Hunting, words: Collection[str]) -> Hunting:
+    def as_kept(self, kept: HuntSettings, words: Collection[str]) -> HuntSettings:
         """With the names that a kept hunt has, for options that were given in words such as "all": these may mean more
         by now."""
         names = {option: kept.options[option] for option in words if option in kept.options}
         return msgspec.structs.replace(self, options=self.options | names)
 
-    def same_as(self, other: Hunting) -> bool:
+    def same_as(self, other: HuntSettings) -> bool:
         """An option that one of them does not know had its default value there. So another version can continue a
         hunt."""
         return self._whole() == other._whole()
 
-    def _whole(self) -> Hunting:
+    def _whole(self) -> HuntSettings:
         defaults = msgspec.json.decode(msgspec.json.encode(Experiment()))
         return msgspec.structs.replace(self, options=defaults | self.options, version="", format=0)
 
 
-class Step(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
+class HuntEntry(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
     bug: str | None
     """None: the node without bugs."""
     wall_s: float
@@ -54,7 +54,7 @@ class Step(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
 
 
 @dataclass
-class Row:
+class BugResult:
     """The results for one bug."""
 
     bug: str | None
@@ -68,7 +68,7 @@ class Row:
     numbers: set[int] = field(default_factory=set)
     """The numbers of the finished runs."""
 
-    def add(self, step: Step) -> None:
+    def add(self, step: HuntEntry) -> None:
         outcome = step.outcome
         self.runs += 1
         self.unknown += outcome.verdict is Verdict.UNKNOWN
@@ -80,19 +80,19 @@ class Row:
             self.found = outcome
 
     @property
-    def findings(self) -> Sequence[Found]:
+    def findings(self) -> Sequence[Finding]:
         return self.found.findings if self.found else ()
 
 
-class Record:
+class HuntStore:
     """The file of a hunt. `rows`: the results for each bug so far. `hunting`: what it was begun with."""
 
-    def __init__(self, path: Path, hunting: Hunting, words: Collection[str] = ()) -> None:
+    def __init__(self, path: Path, hunting: HuntSettings, words: Collection[str] = ()) -> None:
         """Continues with what the file holds. `words`: options that were given in words. Raises BadInput if the file
         belongs to another hunt, and CannotRun if it cannot be written."""
         self.hunting = hunting
         self._lines = Lines(path)
-        self.rows: dict[str | None, Row] = {}
+        self.rows: dict[str | None, BugResult] = {}
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
@@ -102,24 +102,24 @@ class Record:
 
     def _read(self, path: Path, words: Collection[str]) -> None:
         check_format(f"The hunt {path}", next(self._lines.read(dict[str, Any]), {}))
-        read = self._lines.read(Hunting | Step)  # type: ignore[arg-type]
+        read = self._lines.read(HuntSettings | HuntEntry)  # type: ignore[arg-type]
         head = next(read, None)
-        if isinstance(head, Hunting):
+        if isinstance(head, HuntSettings):
             self.hunting = self.hunting.as_kept(head, words)
         if head is None:
             self._lines.add(msgspec.structs.replace(self.hunting, format=FORMAT))
-        elif not (isinstance(head, Hunting) and head.same_as(self.hunting)):
+        elif not (isinstance(head, HuntSettings) and head.same_as(self.hunting)):
             raise BadInput(
                 f"{path} holds a hunt with other settings: choose another file by --store, or start again by --fresh."
             )
         for line in read:
-            if isinstance(line, Step):
+            if isinstance(line, HuntEntry):
                 self.row(line.bug).add(line)
 
-    def row(self, bug: str | None) -> Row:
-        return self.rows.setdefault(bug, Row(bug))
+    def row(self, bug: str | None) -> BugResult:
+        return self.rows.setdefault(bug, BugResult(bug))
 
-    def add(self, step: Step) -> None:
+    def add(self, step: HuntEntry) -> None:
         self._lines.add(step)
         self.row(step.bug).add(step)
 
@@ -130,13 +130,13 @@ class Hunt:
 
     experiment: Experiment
     first_seed: int
-    record: Record
+    record: HuntStore
     seconds_per_bug: float
     now_s: Callable[[], float]
     stops: Callable[[], bool]
     runs_per_bug: int | None = None
 
-    def is_over(self, row: Row) -> bool:
+    def is_over(self, row: BugResult) -> bool:
         """Found, or given up."""
         return (
             row.found is not None
@@ -144,7 +144,7 @@ class Hunt:
             or (self.runs_per_bug is not None and row.runs >= self.runs_per_bug)
         )
 
-    def hunt(self, bugs: Sequence[str | None], pool: Pool, tick: Callable[[Row], object]) -> Iterator[Row]:
+    def hunt(self, bugs: Sequence[str | None], pool: Pool, tick: Callable[[BugResult], object]) -> Iterator[BugResult]:
         """Each bug's row as soon as it is complete, including those of earlier sessions."""
         for bug in bugs:
             row = self.record.row(bug)
@@ -154,7 +154,7 @@ class Hunt:
                 return
             yield row
 
-    def _hunt_one(self, row: Row, pool: Pool, tick: Callable[[Row], object]) -> None:
+    def _hunt_one(self, row: BugResult, pool: Pool, tick: Callable[[BugResult], object]) -> None:
         began_s = self.now_s() - row.wall_s
         numbers = (number for number in range(1 << 31) if number not in row.numbers)
         begun = row.runs
@@ -172,10 +172,10 @@ class Hunt:
 
         for _, outcome in pool.run(next_trial, lambda: tick(row)):
             wall_s = round(self.now_s() - began_s, 3)
-            self.record.add(Step(bug=row.bug, wall_s=wall_s, outcome=outcome))
+            self.record.add(HuntEntry(bug=row.bug, wall_s=wall_s, outcome=outcome))
 
 
-def told(row: Row, command: str | None) -> Mapping[str, Any]:
+def result_json(row: BugResult, command: str | None) -> Mapping[str, Any]:
     """A row for --json. `command`: repeats the finding."""
     return {
         "bug": row.bug,

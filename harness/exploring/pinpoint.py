@@ -15,16 +15,23 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.history import History
+from raftstorm.harness.batch.runner import Processes
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.exploring.pool import Processes
-from raftstorm.harness.exploring.showing import Shown, first_shown, happened
-from raftstorm.harness.exploring.step import NS, Search, Stopped, answer
-from raftstorm.harness.exploring.tries import Answer, Answers, AsItWas, Trouble, Try, Walk
+from raftstorm.harness.exploring.change_point import NS, ChangePointSearch, Stopped, describe_curve
+from raftstorm.harness.exploring.first_failure import TimedFailure, events_between, find_first_failure
+from raftstorm.harness.exploring.replay_messages import (
+    Baseline,
+    ForkResult,
+    ReplayError,
+    ReplayRequest,
+    Response,
+    ResponseReader,
+)
 from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
-from raftstorm.results.curve import Curve, Point, Step
+from raftstorm.results.failure_curve import Curve, Point, Step
 from raftstorm.results.formats import written_by
 from raftstorm.results.store import RunFolder
 
@@ -38,14 +45,14 @@ SHORTLY_NS: Final = 100_000_000
 
 
 @dataclass(frozen=True)
-class Failed:
+class FailedRun:
     """A stored run that can be played again. `plan`: as somebody asked for it."""
 
     folder: RunFolder
     run: Mapping[str, Any]
     plan: Plan
     history: History
-    shown: Shown
+    shown: TimedFailure
 
     @property
     def main_ns(self) -> tuple[int, int] | None:
@@ -54,7 +61,7 @@ class Failed:
         return None if phase is None else (phase["begin"], phase["end"])
 
 
-def failed(folder: RunFolder) -> Failed:
+def load_failed_run(folder: RunFolder) -> FailedRun:
     """Raises BadInput for a run without a failure that could be looked into, and StoreError."""
     run, name = folder.run(), folder.name
     simulation = run.get("simulation")
@@ -69,9 +76,9 @@ def failed(folder: RunFolder) -> Failed:
         raise BadInput(f"{name} is {verdict['verdict']}: there is no failure to look into.")
     experiment = _asked(folder, run)
     history = folder.history()
-    shown = first_shown(run, verdict, history)
+    shown = find_first_failure(run, verdict, history)
     assert shown is not None, "it is invalid"
-    return Failed(folder, run, create_plan(experiment, read_schedule(experiment)), history, shown)
+    return FailedRun(folder, run, create_plan(experiment, read_schedule(experiment)), history, shown)
 
 
 def _asked(folder: RunFolder, run: Mapping[str, Any]) -> Experiment:
@@ -88,8 +95,8 @@ class Pinpoint:
     """`into`: a folder of this search's own. `stops`: whether somebody wants it to end. `tick` is called a few times a
     second, with what is being done."""
 
-    failed: Failed
-    processes: Processes[Walk, None]
+    failed: FailedRun
+    processes: Processes[ReplayRequest, None]
     into: Path
     tries: int
     stops: Callable[[], bool] = lambda: False
@@ -100,14 +107,14 @@ class Pinpoint:
     _showed_ns: int = field(default=0, init=False)
     _until_ns: int | None = field(default=None, init=False)
     _walks: int = field(default=0, init=False)
-    _search: Search | None = field(default=None, init=False)
+    _search: ChangePointSearch | None = field(default=None, init=False)
 
     def curve(self) -> Curve:
         """Raises BadInput for a run that takes another way now, and Stopped if there is nothing to tell yet."""
         self._play_as_it_was()
         main = self.failed.main_ns
         begins_ns = main[0] if main is not None and main[0] < self._showed_ns else 0
-        search = self._search = Search(self._ask, begins_ns + FIRST_NS, self._showed_ns, self.tries)
+        search = self._search = ChangePointSearch(self._ask, begins_ns + FIRST_NS, self._showed_ns, self.tries)
         try:
             step = search.step()
         except Stopped:
@@ -116,7 +123,7 @@ class Pinpoint:
             return self._told(search.points, None, "The search was ended before there was an answer.", complete=False)
         if step is not None:
             step = msgspec.structs.replace(step, events=tuple(self._events(step)))
-        return self._told(search.points, step, answer(search.points, step, self._showed_ns / NS), complete=True)
+        return self._told(search.points, step, describe_curve(search.points, step, self._showed_ns / NS), complete=True)
 
     def _told(self, points: tuple[Point, ...], step: Step | None, text: str, *, complete: bool) -> Curve:
         return Curve(
@@ -142,11 +149,11 @@ class Pinpoint:
         if not (again.same and again.came):
             raise BadInput(self._why_another())
 
-    def _as_it_was(self) -> AsItWas:
+    def _as_it_was(self) -> Baseline:
         """Raises Stopped."""
-        found: list[Answer] = []
+        found: list[Response] = []
         self._answers([self._walk((), ())], found)
-        played = next((each for each in found if isinstance(each, AsItWas)), None)
+        played = next((each for each in found if isinstance(each, Baseline)), None)
         if played is None:
             raise CannotRun(f"{self.failed.folder.name} could not be played again: its process died.")
         return played
@@ -165,16 +172,16 @@ class Pinpoint:
         where = f"{len(moments_ns)} moments" if len(moments_ns) > 1 else f"{moments_ns[0] / NS:.3f} s"
         self._doing = f"from {where} on"
         jobs = min(self.processes.jobs, len(salts))
-        found: list[Answer] = []
+        found: list[Response] = []
         try:
             self._answers([self._walk(tuple(moments_ns), tuple(salts[job::jobs])) for job in range(jobs)], found)
         except Stopped:
             raise Stopped(_counted(moments_ns, found)) from None
         return _counted(moments_ns, found)
 
-    def _walk(self, moments_ns: tuple[int, ...], salts: tuple[int, ...]) -> Walk:
+    def _walk(self, moments_ns: tuple[int, ...], salts: tuple[int, ...]) -> ReplayRequest:
         self._walks += 1
-        return Walk(
+        return ReplayRequest(
             number=self._walks,
             experiment=self.failed.plan.experiment,
             script=self.failed.plan.script,
@@ -186,14 +193,14 @@ class Pinpoint:
             history=self.failed.folder.history_path,
         )
 
-    def _answers(self, walks: Sequence[Walk], found: list[Answer]) -> None:
+    def _answers(self, walks: Sequence[ReplayRequest], found: list[Response]) -> None:
         """Appends them as they come. Raises Stopped."""
-        files = [Answers(each.answers) for each in walks]
+        files = [ResponseReader(each.answers) for each in walks]
 
         def look() -> None:
             new = [answer for file in files for answer in file.new()]
             found.extend(new)
-            self.done += sum(isinstance(each, Try) for each in new)
+            self.done += sum(isinstance(each, ForkResult) for each in new)
             tried = "" if self._search is None else f" | {self.done} of about {self._search.expected} tries"
             self.tick(f"{self._doing}{tried}")
             if self.stops():
@@ -204,7 +211,7 @@ class Pinpoint:
             pass
         look()
         for each in found:
-            if isinstance(each, Trouble):
+            if isinstance(each, ReplayError):
                 raise RuntimeError(each.text)
 
     def _events(self, step: Step) -> Iterator[str]:
@@ -212,27 +219,27 @@ class Pinpoint:
         from_ns, to_ns = round(step.before.at_s * NS), round(step.after.at_s * NS)
         traces = self.failed.folder.traces()
         yield from (
-            happened(self.failed.history, traces, from_ns, to_ns)
-            or happened(self.failed.history, traces, from_ns - SHORTLY_NS, from_ns)[-1:]
+            events_between(self.failed.history, traces, from_ns, to_ns)
+            or events_between(self.failed.history, traces, from_ns - SHORTLY_NS, from_ns)[-1:]
         )
 
 
-def _counted(moments_ns: Sequence[int], found: Sequence[Answer]) -> dict[int, tuple[int, int]]:
+def _counted(moments_ns: Sequence[int], found: Sequence[Response]) -> dict[int, tuple[int, int]]:
     """How often it came, of how many tries. Those that told nothing do not count."""
-    told = [each for each in found if isinstance(each, Try) and each.came is not None]
+    told = [each for each in found if isinstance(each, ForkResult) and each.came is not None]
     return {
         at_ns: (sum(bool(each.came) for each in told if each.at_ns == at_ns), sum(each.at_ns == at_ns for each in told))
         for at_ns in moments_ns
     }
 
 
-def walk(asked: Walk) -> None:
+def walk(asked: ReplayRequest) -> None:
     """Returns when all answers are in the file."""
-    from raftstorm.harness.exploring.again import play  # with the node that this process simulates
+    from raftstorm.harness.exploring.forked_replay import play  # with the node that this process simulates
 
     play(asked)
 
 
-def start(jobs: int | None) -> Processes[Walk, None]:
+def start(jobs: int | None) -> Processes[ReplayRequest, None]:
     """Each plays runs in processes of its own, so there is at least one."""
     return Processes(jobs, walk, here=False)

@@ -20,9 +20,9 @@ import msgspec
 
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict, merge
+from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.exploring.ddmin import ddmin
-from raftstorm.harness.exploring.pool import Pool
 from raftstorm.harness.exploring.trial import Outcome, Trial, evidence_of, first_findings, judge_simulated
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
@@ -48,7 +48,7 @@ FATEFUL: Final = ("network", "machine")
 
 
 @dataclass(frozen=True)
-class Story:
+class Scenario:
     """A script with its experiment."""
 
     experiment: Experiment
@@ -64,29 +64,29 @@ class Story:
     def size(self) -> tuple[int, int, int, float]:
         return len(self.script.faults), len(self.script.operations), self.experiment.nodes, self.experiment.time_limit
 
-    def with_faults(self, faults: Iterable[ScriptedFault]) -> Story:
+    def with_faults(self, faults: Iterable[ScriptedFault]) -> Scenario:
         return replace(self, script=replace(self.script, faults=tuple(faults)))
 
-    def with_operations(self, operations: Iterable[Invocation]) -> Story:
+    def with_operations(self, operations: Iterable[Invocation]) -> Scenario:
         return replace(self, script=replace(self.script, operations=tuple(operations)))
 
-    def with_fate(self, fork: str) -> Story:
+    def with_fate(self, fork: str) -> Scenario:
         experiment = msgspec.structs.replace(self.experiment, fork=(*self.experiment.fork, fork))
         return replace(self, experiment=experiment)
 
 
 @dataclass(frozen=True)
-class Failing:
+class FailingRun:
     """A run that fails, completely simulated. `after_s`: when it failed, since its main phase began, if that is known:
     a finding of the simulator ends a run. `begins_s`: the start of its main phase, in run time."""
 
-    story: Story
+    story: Scenario
     failures: frozenset[Failure]
     begins_s: float
     after_s: float | None
 
 
-def failing(plan: Plan) -> Failing | None:
+def capture_failing_run(plan: Plan) -> FailingRun | None:
     """Simulates it; None if it does not fail. Raises BadInput for faults that a script cannot describe."""
     from raftstorm.harness.simulation.simulate import simulate  # the node's code, which other commands do not need
 
@@ -98,8 +98,8 @@ def failing(plan: Plan) -> Failing | None:
     begins_ns, ends_ns = _main_phase(simulated)
     script = script_from_history(history, begins_ns=begins_ns, ends_ns=ends_ns, operations=True)
     scripted = msgspec.structs.replace(simulated.experiment, schedule=None, nemesis=script.kinds, swarm=False)
-    return Failing(
-        story=Story(scripted, script),
+    return FailingRun(
+        story=Scenario(scripted, script),
         failures=frozenset(found.failure for found in first_findings(results, evidence_of(simulated, history))),
         begins_s=begins_ns / NS,
         after_s=(simulated.end - begins_ns) / NS if _was_stopped(simulated) else None,
@@ -124,25 +124,25 @@ class Shrinker:
     pool: Pool
     failures: frozenset[Failure]
     stops: Callable[[], bool] = lambda: False
-    tick: Callable[[str, Story | None], object] = lambda phase, story: None
+    tick: Callable[[str, Scenario | None], object] = lambda phase, story: None
     runs: int = 0
     virtual_s: float = 0.0
     _needs_nodes: bool = field(default=False, init=False)
     """It did not fail on fewer nodes. That takes many runs, which are not repeated for a few operations less."""
     _phase: str = field(default="", init=False)
-    _smallest: Story | None = field(default=None, init=False)
+    _smallest: Scenario | None = field(default=None, init=False)
 
-    def reproduce(self, run: Failing) -> Story | None:
+    def reproduce(self, run: FailingRun) -> Scenario | None:
         """The first that fails: the story as it is, or with another fate. None if none of them does."""
         self._phase = "reproducing"
         stories = [run.story, *_with_fates(run.story, FATES, (0.0, run.begins_s))]
         failing = self._first_failing(stories)
         return None if failing is None else stories[failing]
 
-    def shrink(self, story: Story, after_s: float | None = None) -> Story:
+    def shrink(self, story: Scenario, after_s: float | None = None) -> Scenario:
         """`story` fails."""
         if after_s is not None:
-            story = self._first_of("time", story, [cut(story, after_s + MARGIN_S)])
+            story = self._first_of("time", story, [truncate(story, after_s + MARGIN_S)])
         for _ in range(ROUNDS):
             before = story.size
             story = self._smaller(story)
@@ -150,7 +150,7 @@ class Shrinker:
                 break
         return story
 
-    def _smaller(self, story: Story) -> Story:
+    def _smaller(self, story: Scenario) -> Scenario:
         story = self._some_faults(self._shorter(story))
         story = self._some_operations(self._shorter(story))
         if not self._needs_nodes:
@@ -159,16 +159,16 @@ class Shrinker:
             story = fewer
         return self._shorter(story)
 
-    def _some_faults(self, story: Story) -> Story:
+    def _some_faults(self, story: Scenario) -> Scenario:
         self._begin("faults", story)
         return story.with_faults(ddmin(story.script.faults, self._among(story.with_faults)))
 
-    def _some_operations(self, story: Story) -> Story:
+    def _some_operations(self, story: Scenario) -> Scenario:
         """At least one operation remains: without any, the workloads would generate their own."""
         self._begin("operations", story)
         return story.with_operations(ddmin(story.script.operations, self._among(story.with_operations), empty=False))
 
-    def _shorter(self, story: Story) -> Story:
+    def _shorter(self, story: Scenario) -> Scenario:
         """Up to its last event, or up to a fraction of that."""
         while True:
             shorter = self._first_of("time", story, [*_shorter(story)])
@@ -176,19 +176,19 @@ class Shrinker:
                 return story
             story = shorter
 
-    def _first_of(self, phase: str, story: Story, candidates: Sequence[Story]) -> Story:
+    def _first_of(self, phase: str, story: Scenario, candidates: Sequence[Scenario]) -> Scenario:
         """The first that fails; `story` if none does."""
         self._begin(phase, story)
         failing = self._first_failing(candidates)
         return story if failing is None else candidates[failing]
 
-    def _among(self, make: Callable[[Sequence[Any]], Story]) -> Callable[[Sequence[Sequence[Any]]], int | None]:
+    def _among(self, make: Callable[[Sequence[Any]], Scenario]) -> Callable[[Sequence[Sequence[Any]]], int | None]:
         return lambda candidates: self._first_failing([make(candidate) for candidate in candidates])
 
-    def _begin(self, phase: str, story: Story) -> None:
+    def _begin(self, phase: str, story: Scenario) -> None:
         self._phase, self._smallest = phase, story
 
-    def _first_failing(self, stories: Sequence[Story]) -> int | None:
+    def _first_failing(self, stories: Sequence[Scenario]) -> int | None:
         """Nothing counts as failing once the user has stopped the search. The answer does not depend on how many are
         tried in parallel: all those before the first one are awaited."""
         failing: list[int] = []
@@ -214,13 +214,13 @@ class Shrinker:
         return any(found.failure.may_be(failure) for found in outcome.findings for failure in self.failures)
 
 
-def _with_fates(story: Story, count: int, at_s: Sequence[float]) -> Iterator[Story]:
+def _with_fates(story: Scenario, count: int, at_s: Sequence[float]) -> Iterator[Scenario]:
     for salt in range(1, count + 1):
         at = f"{at_s[salt % len(at_s)]:.6f}".rstrip("0").rstrip(".")
         yield story.with_fate(f"{at}:{salt}:{'+'.join(FATEFUL)}")
 
 
-def cut(story: Story, limit_s: float) -> Story:
+def truncate(story: Scenario, limit_s: float) -> Scenario:
     """Only what begins before the limit; what lasts longer ends there. Returns the story itself if no operation would
     be left: without any, the workloads would generate their own."""
     limit_s = max(LEAST_S, round(limit_s, 3))
@@ -230,22 +230,22 @@ def cut(story: Story, limit_s: float) -> Story:
     operations = tuple(operation for operation in story.script.operations if operation.time < limit_s * NS)
     if limit_s >= story.experiment.time_limit or not operations:
         return story
-    return Story(msgspec.structs.replace(story.experiment, time_limit=limit_s), Script(faults, operations))
+    return Scenario(msgspec.structs.replace(story.experiment, time_limit=limit_s), Script(faults, operations))
 
 
-def _shorter(story: Story) -> Iterator[Story]:
+def _shorter(story: Scenario) -> Iterator[Scenario]:
     limit_s = story.experiment.time_limit
     ends = [fault.until_s for fault in story.script.faults] + [
         operation.time / NS for operation in story.script.operations
     ]
     wanted = [share * limit_s for share in SHARES] + [max(ends, default=0.0) + MARGIN_S]
     for shorter_s in sorted(wanted):
-        candidate = cut(story, shorter_s)
+        candidate = truncate(story, shorter_s)
         if candidate.experiment.time_limit <= 0.95 * limit_s:
             yield candidate
 
 
-def _fewer_nodes(story: Story) -> Iterator[Story]:
+def _fewer_nodes(story: Scenario) -> Iterator[Scenario]:
     """Groups of three nodes, with a few fates each; first those to which most happens."""
     names = node_names(story.experiment)
     if len(names) <= FEWEST_NODES:
@@ -255,11 +255,11 @@ def _fewer_nodes(story: Story) -> Iterator[Story]:
         combinations(range(len(names)), FEWEST_NODES), key=lambda subset: -sum(touched[place] for place in subset)
     )
     for subset in subsets:
-        fewer = on_nodes(story, [names[place] for place in subset])
+        fewer = restrict_to_nodes(story, [names[place] for place in subset])
         yield from (fewer, *_with_fates(fewer, NODE_FATES - 1, (0.0,)))
 
 
-def on_nodes(story: Story, kept: Sequence[str]) -> Story:
+def restrict_to_nodes(story: Scenario, kept: Sequence[str]) -> Scenario:
     """The same on these nodes only, which get the first names. Faults hit those of their targets that remain. Processes
     keep talking to the same node, and those of removed nodes talk to the first one."""
     experiment = story.experiment
@@ -275,7 +275,7 @@ def on_nodes(story: Story, kept: Sequence[str]) -> Story:
         msgspec.structs.replace(operation, process=processes.new(int(operation.process)))
         for operation in story.script.operations
     ]
-    return Story(fewer, Script(tuple(faults), tuple(operations)))
+    return Scenario(fewer, Script(tuple(faults), tuple(operations)))
 
 
 @dataclass(frozen=True)

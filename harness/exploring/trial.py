@@ -50,7 +50,7 @@ class Trial:
     coverage: bool = False
 
 
-class Found(msgspec.Struct, frozen=True, omit_defaults=True):
+class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """The first anomaly of a failure."""
 
     checker: str
@@ -72,7 +72,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     fork: tuple[str, ...] = ()
     verdict: Verdict
-    findings: tuple[Found, ...] = ()
+    findings: tuple[Finding, ...] = ()
     """Empty if the verdict is unknown: too few operations, or a fault that never took effect, are not findings."""
     reasons: tuple[str, ...] = ()
     """Why it is unknown."""
@@ -164,23 +164,23 @@ def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
     }
 
 
-def first_findings(results: Iterable[Result], evidence: Evidence | None = None) -> tuple[Found, ...]:
+def first_findings(results: Iterable[Result], evidence: Evidence | None = None) -> tuple[Finding, ...]:
     """The first of each failure, of an invalid run. Without the evidence, causes are not looked for, and only the
     simulator names rules."""
     verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
-    return found_in(verdict if evidence is None else with_causes(verdict, evidence))
+    return findings_in(verdict if evidence is None else with_causes(verdict, evidence))
 
 
-def found_in(verdict: Mapping[str, Any]) -> tuple[Found, ...]:
+def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
     """The same, from the object of verdict.json."""
     return _firsts(
-        Found(anomaly["checker"], anomaly["kind"], anomaly["text"], anomaly.get("details", {}).get("rule") or rule)
+        Finding(anomaly["checker"], anomaly["kind"], anomaly["text"], anomaly.get("details", {}).get("rule") or rule)
         for anomaly, rule in with_rules(verdict)
     )
 
 
-def _firsts(found: Iterable[Found]) -> tuple[Found, ...]:
-    firsts: dict[Failure, Found] = {}
+def _firsts(found: Iterable[Finding]) -> tuple[Finding, ...]:
+    firsts: dict[Failure, Finding] = {}
     for one in found:
         firsts.setdefault(one.failure, one)
     return tuple(firsts.values())
@@ -194,6 +194,6 @@ def _effective(history: History) -> Counter[str]:
     )
 
 
-def replay_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:
+def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:
     """The command that repeats the run and stores it."""
     return shlex.join(["raftstorm", "run", *to_flags(experiment, (*OWN, *left_out))])

@@ -13,8 +13,8 @@ from typing import Final, Self
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.trial import replay_command
-from raftstorm.harness.nightly.cells import Cell
+from raftstorm.harness.exploring.trial import run_command
+from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.seeds import seed_of
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
@@ -24,7 +24,7 @@ MOST_NAME: Final = 50
 
 
 @dataclass(frozen=True)
-class Run:
+class PlannedRun:
     """`experiment` has its seed, its name and the folder that it may be kept in. `before`: why this is another try."""
 
     cell: str
@@ -57,7 +57,7 @@ class Run:
     @property
     def command(self) -> str:
         """What makes it again."""
-        return replay_command(self.experiment, () if self.is_simulated else ("swarm",))
+        return run_command(self.experiment, () if self.is_simulated else ("swarm",))
 
     def again(self, why: str) -> Self:
         name = f"{self.experiment.name}-again"
@@ -84,7 +84,7 @@ def parse_shard(text: str) -> Shard:
     return shard
 
 
-def runs(cells: Sequence[Cell], night_seed: int, shard: Shard, folder: Path) -> list[Run]:
+def plan_runs(cells: Sequence[Cell], night_seed: int, shard: Shard, folder: Path) -> list[PlannedRun]:
     """`folder`: for those that are kept. Every shard has a canary of its own."""
     places = [(number, cell) for cell in cells for number in range(cell.runs) if not cell.canary]
     places.sort(key=lambda place: place[0])  # stable: cells stay in their order
@@ -95,9 +95,9 @@ def runs(cells: Sequence[Cell], night_seed: int, shard: Shard, folder: Path) -> 
     ]
 
 
-def _run(cell: Cell, number: int, night_seed: int, folder: Path, session: str) -> Run:
+def _run(cell: Cell, number: int, night_seed: int, folder: Path, session: str) -> PlannedRun:
     """Its name is that of its cluster too: what a killed session left behind must not be in the way."""
     seed = seed_of(cell.name, number, night_seed) if cell.first_seed is None else cell.first_seed + number
     name = f"{re.sub(r'[^A-Za-z0-9._-]', '-', cell.name)[:MOST_NAME]}-{number}-{session}"
     experiment = msgspec.structs.replace(cell.experiment, seed=seed, runs=1, name=name, results=str(folder))
-    return Run(cell.name, number, experiment, cell.script, cell.canary)
+    return PlannedRun(cell.name, number, experiment, cell.script, cell.canary)

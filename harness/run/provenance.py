@@ -12,16 +12,16 @@ import msgspec
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.night.record import Tested
+from raftstorm.results.nightly.journal_entry import Revision
 
 GIT_TIMEOUT_S: Final = 5.0
 """A repository that takes longer (on a slow network drive, say) tells nothing."""
 _DETACHED: Final = "(detached)"
 
 
-def identify_system(experiment: Experiment) -> Tested:
+def identify_system(experiment: Experiment) -> Revision:
     """Of systems that are not ours there are no sources here: who tells a version tells it while it runs."""
-    told = Tested(system=experiment.system, raftstorm=version("raftstorm"))
+    told = Revision(system=experiment.system, raftstorm=version("raftstorm"))
     if experiment.node_source is not None:
         return with_git_state(told, Path(experiment.node_source))
     if experiment.system != "raft":
@@ -32,7 +32,7 @@ def identify_system(experiment: Experiment) -> Tested:
         return told
 
 
-def with_git_state(told: Tested, folder: Path) -> Tested:
+def with_git_state(told: Revision, folder: Path) -> Revision:
     """With what git knows of them. `clean` is said of this folder, whatever else changed in the repository."""
     if not _git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
         return told

@@ -15,7 +15,7 @@ from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.shelf import Missing, Shelf
 from raftstorm.results.failure import Failure
 from raftstorm.results.index import Filters, Known
-from raftstorm.results.night.grid import Sighted, sighted
+from raftstorm.results.nightly.history import FailureHistory, failure_histories
 
 MOST_RUNS: Final = 200
 
@@ -25,7 +25,7 @@ class Seen(NamedTuple):
 
     failure: Failure
     runs: Known | None
-    nights: Sighted | None
+    nights: FailureHistory | None
 
     @property
     def text(self) -> str:
@@ -49,7 +49,7 @@ class Seen(NamedTuple):
         return urlencode(msgspec.structs.asdict(self.failure))
 
     @property
-    def _both(self) -> list[Known | Sighted]:
+    def _both(self) -> list[Known | FailureHistory]:
         return [one for one in (self.runs, self.nights) if one is not None]
 
 
@@ -64,7 +64,9 @@ def failures(request: Request) -> Response:
     shelf: Shelf = request.app.state.shelf
     with shelf.index() as index:
         in_runs = index.failures()
-    return rendered(request, "failures.html.j2", groups=_grouped(_joined(in_runs, sighted(shelf.all_nights()))))
+    return rendered(
+        request, "failures.html.j2", groups=_grouped(_joined(in_runs, failure_histories(shelf.all_nights())))
+    )
 
 
 def one_failure(request: Request) -> Response:
@@ -77,7 +79,7 @@ def one_failure(request: Request) -> Response:
         in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]
         names = {name for one in in_runs for name in one.runs[-MOST_RUNS:]}
         found = [run for run in index.runs(filters) if run.name in names][::-1]
-    seen = _joined(in_runs, [one for one in sighted(shelf.all_nights()) if one.failure == failure])
+    seen = _joined(in_runs, [one for one in failure_histories(shelf.all_nights()) if one.failure == failure])
     if not seen:
         raise Missing("No run has shown this failure.")
     return rendered(
@@ -102,7 +104,7 @@ def _grouped(seen: Sequence[Seen]) -> list[Group]:
     return [Group(first, others) for first, *others in ranked]
 
 
-def _joined(in_runs: Sequence[Known], in_nights: Sequence[Sighted]) -> list[Seen]:
+def _joined(in_runs: Sequence[Known], in_nights: Sequence[FailureHistory]) -> list[Seen]:
     """The most recently seen first."""
     runs = {one.failure: one for one in in_runs}
     nights = {one.failure: one for one in in_nights}

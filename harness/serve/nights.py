@@ -9,8 +9,8 @@ from starlette.responses import HTMLResponse, Response
 
 from raftstorm.harness.serve.rendering import rendered
 from raftstorm.harness.serve.shelf import Missing, Shelf, content
-from raftstorm.results.night.grid import grid
-from raftstorm.results.night.journal import read_night
+from raftstorm.results.nightly.history import cell_histories
+from raftstorm.results.nightly.reader import read_result
 
 MOST_NIGHTS: Final = 60
 MORNING_POLICY: Final = (
@@ -23,7 +23,7 @@ def nights(request: Request) -> Response:
     """The newest first."""
     shelf: Shelf = request.app.state.shelf
     newest = shelf.all_nights()[-MOST_NIGHTS:]
-    lines = [line._replace(squares=line.squares[::-1]) for line in grid(newest)]
+    lines = [line._replace(squares=line.squares[::-1]) for line in cell_histories(newest)]
     return rendered(request, "nights.html.j2", nights=newest[::-1], lines=lines, folder=str(shelf.nights))
 
 
@@ -31,7 +31,7 @@ def one_night(request: Request) -> Response:
     """All of its runs, or those of a cell; or, where nobody asks for runs, what it told in the morning."""
     shelf: Shelf = request.app.state.shelf
     folder = shelf.night(request.path_params["night"])
-    night, cell = read_night(folder), request.query_params.get("cell")
+    night, cell = read_result(folder), request.query_params.get("cell")
     runs = [run for run in night.runs if cell in (None, run.cell)]
     failing_first = sorted(runs, key=lambda run: (not run.failures, run.came == "valid"))
     has_morning = cell is None and (folder / "index.html").is_file()

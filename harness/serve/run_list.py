@@ -16,7 +16,7 @@ from raftstorm.harness.serve.shelf import Shelf
 from raftstorm.harness.serve.watching import is_going_on
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
-from raftstorm.results.night.record import Seen
+from raftstorm.results.nightly.journal_entry import ObservedFailure
 from raftstorm.results.store import RunFolder
 
 AT_ONCE: Final = 60
@@ -25,7 +25,7 @@ MOST_TOLD: Final = 2
 
 class Row(NamedTuple):
     run: Entry
-    told: list[Seen]
+    told: list[ObservedFailure]
     """The failures that were searched for, else the first ones."""
     goes_on: bool
 
@@ -68,8 +68,8 @@ def rows(shelf: Shelf, found: Iterable[Entry], filters: Filters) -> list[Row]:
     ]
 
 
-def _told(run: Entry, words: list[str], filters: Filters) -> list[Seen]:
-    def fits(seen: Seen) -> tuple[bool, int]:
+def _told(run: Entry, words: list[str], filters: Filters) -> list[ObservedFailure]:
+    def fits(seen: ObservedFailure) -> tuple[bool, int]:
         text = seen.text.lower()
         rule = filters.rule in (None, seen.failure.rule, seen.failure.kind)
         return not rule, -sum(word.lower() in text for word in words)

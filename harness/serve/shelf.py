@@ -11,7 +11,7 @@ from typing import Final
 
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Index
-from raftstorm.results.night.journal import JOURNAL, PAIRS, SMALL, Night, read_night
+from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
 from raftstorm.results.store import LATEST, RunFolder, is_run, list_runs
 
 FRESH_S: Final = 1.0
@@ -32,7 +32,7 @@ class Shelf:
         self._reader = ThreadPoolExecutor(1, thread_name_prefix="index")
         self._reading: Future[None] | None = None
         self._read_at = 0.0
-        self._nights: dict[Path, tuple[object, Night]] = {}
+        self._nights: dict[Path, tuple[object, NightlyResult]] = {}
 
     @contextmanager
     def index(self) -> Iterator[Index]:
@@ -69,14 +69,14 @@ class Shelf:
             raise Missing(f"The night {night} keeps no runs in {room!r}.")
         return _run(folder / (ROOMS[0] if _within(folder / ROOMS[0], name) else room), name)
 
-    def all_nights(self) -> list[Night]:
+    def all_nights(self) -> list[NightlyResult]:
         """Those that can be read, oldest first. Journals that have not changed are not read again."""
-        read: dict[Path, tuple[object, Night]] = {}
+        read: dict[Path, tuple[object, NightlyResult]] = {}
         for folder in sorted(self.nights.iterdir()) if self.nights.is_dir() else []:
             with suppress(OSError, StoreError):
-                stamps = [_stamp(folder / name) for name in (JOURNAL, SMALL, PAIRS)]
+                stamps = [_stamp(folder / name) for name in (JOURNAL, SHRUNK, PAIRS)]
                 known = self._nights.get(folder)
-                read[folder] = known if known and known[0] == stamps else (stamps, read_night(folder))
+                read[folder] = known if known and known[0] == stamps else (stamps, read_result(folder))
         self._nights = read
         return sorted((night for _, night in read.values() if night.runs), key=lambda night: night.began)
 

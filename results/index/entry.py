@@ -13,9 +13,9 @@ from raftstorm.checkers.wording import plainly
 from raftstorm.results.cause.stored import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import Failure, failure, told_by_failure, with_rules
+from raftstorm.results.failure import Failure, failure, texts_by_failure, with_rules
 from raftstorm.results.figures import figures
-from raftstorm.results.night.record import Seen, Tested
+from raftstorm.results.nightly.journal_entry import ObservedFailure, Revision
 from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder, made_ns
 from raftstorm.results.text import printable
@@ -54,7 +54,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     operations: int | None = None
     interrupted: Any = None
     figures: dict[str, float] = {}
-    failures: tuple[Seen, ...] = ()
+    failures: tuple[ObservedFailure, ...] = ()
     comments: int = 0
     cause: Why | None = None
 
@@ -88,7 +88,7 @@ class Told(msgspec.Struct):
     created: str | None = None
     seed: int | None = None
     options: Options = msgspec.field(default_factory=Options)
-    tested: Tested = Tested()
+    tested: Revision = Revision()
 
 
 class Counts(msgspec.Struct):
@@ -134,7 +134,7 @@ def _judged(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure,
     )
     if verdict is None or judged is None:
         return msgspec.structs.replace(entry, why_none=_unjudged(folder)), {}, {}
-    told_by = told_by_failure(run, verdict)
+    told_by = texts_by_failure(run, verdict)
     judged_run = msgspec.structs.replace(
         entry,
         verdict=judged.verdict,
@@ -142,7 +142,7 @@ def _judged(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure,
         interrupted=judged.interrupted,
         cause=_cause(verdict),
         figures=figures(verdict),
-        failures=tuple(Seen(found, texts[0]) for found, texts in told_by.items()),
+        failures=tuple(ObservedFailure(found, texts[0]) for found, texts in told_by.items()),
     )
     words = {found: "\n".join([_names(found), *texts[:MOST_TEXTS]]) for found, texts in told_by.items()}
     return judged_run, words, _causes(entry.system, verdict)

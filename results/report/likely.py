@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftstorm.results.curve import Curve
+from raftstorm.results.failure_curve import Curve
 from raftstorm.results.report.values import plain
 
 

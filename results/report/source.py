@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History, HistoryError, Operation, decode
-from raftstorm.results.curve import Curve, read_curve
 from raftstorm.results.errors import StoreError
+from raftstorm.results.failure_curve import Curve, read_curve
 from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder
 from raftstorm.results.text import printable

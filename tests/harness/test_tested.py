@@ -10,8 +10,8 @@ import pytest
 
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import identify_system as what_is_tested
-from raftstorm.results.night.record import Tested
-from raftstorm.results.night.versions import version as version_of
+from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.versions import version_key as version_of
 
 
 def git(folder: Path, *arguments: str) -> str:
@@ -33,14 +33,14 @@ def node(tmp_path: Path) -> Path:
     return folder
 
 
-def of(folder: Path) -> Tested:
+def of(folder: Path) -> Revision:
     return what_is_tested(Experiment(node_source=str(folder)))
 
 
 def test_a_commit_its_branch_and_whether_somebody_changed_it(node: Path) -> None:
     commit = git(node, "rev-parse", "HEAD")
     sources = git(node, "rev-parse", "HEAD:our_raft")
-    clean = Tested(commit=commit, sources=sources, branch="main", clean=True, raftstorm=version("raftstorm"))
+    clean = Revision(commit=commit, sources=sources, branch="main", clean=True, raftstorm=version("raftstorm"))
     assert of(node) == clean
     (node.parent / "notes.txt").write_text("beside it")
     assert of(node) == clean
@@ -66,8 +66,8 @@ def test_a_commit_without_a_branch(node: Path) -> None:
 def test_sources_that_nobody_keeps_with_git(node: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     (node.parent / "installed").mkdir()
     for folder in (tmp_path_factory.mktemp("elsewhere"), node.parent / "installed"):
-        assert of(folder) == Tested(raftstorm=version("raftstorm"))
+        assert of(folder) == Revision(raftstorm=version("raftstorm"))
 
 
 def test_a_foreign_system_has_no_sources_here() -> None:
-    assert what_is_tested(Experiment(system="etcd")) == Tested(system="etcd", raftstorm=version("raftstorm"))
+    assert what_is_tested(Experiment(system="etcd")) == Revision(system="etcd", raftstorm=version("raftstorm"))

@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftstorm.results.curve import Curve, Point, Step, drawn, read_curve, save_curve
 from raftstorm.results.errors import StoreError
+from raftstorm.results.failure_curve import Curve, Point, Step, read_curve, render_curve, save_curve
 from raftstorm.results.report import render
 from raftstorm.results.report.likely import likely
 from tests.results.folders import make
@@ -43,7 +43,7 @@ def test_what_cannot_be_read_is_told(content: bytes, says: str, tmp_path: Path) 
 
 
 def test_it_fits_a_terminal() -> None:
-    text = drawn(CURVE)
+    text = render_curve(CURVE)
     assert max(map(len, text.splitlines())) <= 80
     assert ["".join(line.split(" s ")[0].split()) for line in text.splitlines() if " of " in line][:3] == [
         "0.500",
@@ -52,7 +52,7 @@ def test_it_fits_a_terminal() -> None:
     ]
     assert text.endswith("What happened: kill one on n3 began (3.805 s).")
     quiet = msgspec.structs.replace(CURVE, step=Step(BEFORE, AFTER, 1e-6))
-    assert "no fault, no election" in " ".join(drawn(quiet).split())
+    assert "no fault, no election" in " ".join(render_curve(quiet).split())
 
 
 def test_it_is_a_track_of_the_report(tmp_path: Path) -> None:

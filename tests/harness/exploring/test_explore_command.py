@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.exploring.book import open_book
-from raftstorm.harness.exploring.pool import Pool, interruptible
+from raftstorm.harness.batch.runner import Pool, interruptible
+from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.trial import Trial
 from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.results.store import RunFolder
 from tests.command import command
-from tests.harness.exploring.simulated import experiment, outcome
+from tests.harness.exploring.helpers import experiment, outcome
 from tests.paths import ROOT
 
 SMALL = ("--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--jobs", "1", "--workload", "register")
@@ -69,17 +69,17 @@ def test_nothing_found_and_going_on(capsys: pytest.CaptureFixture[str]) -> None:
 def test_learning_and_not_learning_are_the_same(asked: str, said: bool, capsys: pytest.CaptureFixture[str]) -> None:
     assert explore(*SMALL, asked, "--runs", "2", "--seed", "5", "--name", "kept") == 0
     assert ("--learn has no effect" in capsys.readouterr().err) is said
-    outcomes = open_book(Path("results/explore/kept")).outcomes()
+    outcomes = open_search(Path("results/explore/kept")).outcomes()
     assert [(outcome.seed, outcome.fork) for outcome in outcomes] == [(5, ()), (6, ())]
 
 
 def test_a_stored_search_that_learned_goes_on_with_its_next_seed(capsys: pytest.CaptureFixture[str]) -> None:
     """Of its twelve runs nine had seeds of their own, 1 to 9; the others were variations."""
     shutil.copytree(LEARNED, "learned")
-    before = [*open_book(Path("learned")).outcomes()]
+    before = [*open_search(Path("learned")).outcomes()]
     assert explore("--resume", "learned", "--runs", "2", "--jobs", "1", "--json") in (0, 1)
     assert told(capsys)["runs"] == 14
-    now = [*open_book(Path("learned")).outcomes()]
+    now = [*open_search(Path("learned")).outcomes()]
     assert now[:12] == before
     assert [(outcome.number, outcome.seed, outcome.fork) for outcome in now[12:]] == [(12, 10, ()), (13, 11, ())]
 

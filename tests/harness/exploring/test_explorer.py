@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.book import Book, Search, create_book, open_book
 from raftstorm.harness.exploring.explorer import Explorer
-from raftstorm.harness.exploring.pool import Pool
+from raftstorm.harness.exploring.search_store import SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.exploring.trial import Outcome, Trial
-from tests.harness.exploring.simulated import experiment, outcome
+from tests.harness.exploring.helpers import experiment, outcome
 
 Work = Callable[[Trial], Outcome]
 
 
-def book(folder: Path) -> Book:
-    return create_book(folder, Search(options={}, first_seed=10, version="0"))
+def book(folder: Path) -> SearchStore:
+    return create_search(folder, SearchSettings(options={}, first_seed=10, version="0"))
 
 
 def work(trial: Trial) -> Outcome:
@@ -33,7 +33,9 @@ def work(trial: Trial) -> Outcome:
     )
 
 
-def explore(kept: Book, runs: int, *, keep_going: bool = False, work: Work = work) -> tuple[Explorer, list[Outcome]]:
+def explore(
+    kept: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
+) -> tuple[Explorer, list[Outcome]]:
     explorer = Explorer(experiment(), kept, ends=lambda begun: begun >= runs, keep_going=keep_going)
     with Pool(1, work) as pool:
         return explorer, [found for _, found in explorer.explore(pool, lambda: None)]
@@ -58,8 +60,8 @@ def test_a_search_that_was_stopped_goes_on_as_if_it_had_not_been(tmp_path: Path)
     whole, stopped = book(tmp_path / "whole"), book(tmp_path / "stopped")
     expected, _ = explore(whole, 20, keep_going=True)
     for _ in range(4):
-        resumed, _ = explore(open_book(stopped.folder), 5, keep_going=True)
-    assert list(whole.outcomes()) == list(open_book(stopped.folder).outcomes())
+        resumed, _ = explore(open_search(stopped.folder), 5, keep_going=True)
+    assert list(whole.outcomes()) == list(open_search(stopped.folder).outcomes())
     assert resumed.tally == expected.tally
 
 
@@ -68,8 +70,8 @@ def test_a_line_that_was_cut_off_is_tried_again(tmp_path: Path) -> None:
     explore(kept, 3)
     path = kept.folder / "trials.jsonl"
     path.write_bytes(path.read_bytes()[:-20])
-    explore(open_book(kept.folder), 2)
-    assert [outcome.number for outcome in open_book(kept.folder).outcomes()] == [0, 1, 2, 3]
+    explore(open_search(kept.folder), 2)
+    assert [outcome.number for outcome in open_search(kept.folder).outcomes()] == [0, 1, 2, 3]
 
 
 def test_trouble_is_no_finding_and_is_told(tmp_path: Path) -> None:
@@ -83,10 +85,10 @@ def test_trouble_is_no_finding_and_is_told(tmp_path: Path) -> None:
 
 def test_a_folder_that_holds_no_search(tmp_path: Path) -> None:
     with pytest.raises(BadInput, match="holds no search"):
-        open_book(tmp_path)
+        open_search(tmp_path)
     (tmp_path / "explore.json").write_text("{}")
     with pytest.raises(BadInput, match="not what raftstorm wrote"):
-        open_book(tmp_path)
+        open_search(tmp_path)
     book(tmp_path / "a")
     with pytest.raises(BadInput, match="exists: choose another"):
         book(tmp_path / "a")

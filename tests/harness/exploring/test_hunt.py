@@ -11,18 +11,18 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.cli.hunt import DockerWork
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.hunt import Hunt, Hunting, Record, Row, told
-from raftstorm.harness.exploring.pool import Pool
+from raftstorm.harness.exploring.hunt import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.exploring.trial import Outcome, Trial
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.store import RunFolder
 from tests.command import command
-from tests.harness.exploring.simulated import experiment, outcome
+from tests.harness.exploring.helpers import experiment, outcome
 
-HUNTING = Hunting(options={"nodes": 5}, first_seed=1, version="0")
+HUNTING = HuntSettings(options={"nodes": 5}, first_seed=1, version="0")
 NEVER = 1 << 30
 FOUND_AT = {"easy": 1, "hard": 7, "too-hard": NEVER, None: NEVER}
 """The seed at which each is found."""
@@ -47,8 +47,8 @@ class Clock:
 
 def hunted(
     clock: Clock, *, seconds_per_bug: float = 100, stops: Callable[[], bool] = lambda: False, runs: int | None = None
-) -> dict[str | None, Row]:
-    record = Record(Path("hunt.jsonl"), HUNTING)
+) -> dict[str | None, BugResult]:
+    record = HuntStore(Path("hunt.jsonl"), HUNTING)
     hunt = Hunt(experiment(), 1, record, seconds_per_bug, lambda: clock.s, stops, runs)
     with Pool(1, clock) as pool:
         return {row.bug: row for row in hunt.hunt(list(FOUND_AT), pool, lambda row: None)}
@@ -64,9 +64,9 @@ def test_the_matrix() -> None:
         None: (10, 100, False),
     }
     assert rows["hard"].virtual_s == 140
-    easy = told(rows["easy"], "raftstorm run")
+    easy = result_json(rows["easy"], "raftstorm run")
     assert (easy["found"], easy["checkers"], easy["seed"]) == (True, ["simulation"], 1)
-    assert told(rows[None], None)["found"] is False
+    assert result_json(rows[None], None)["found"] is False
 
 
 def test_runs_are_limited_where_they_shall_be() -> None:
@@ -109,7 +109,7 @@ def test_a_line_that_was_cut_off_is_tried_again() -> None:
 def test_another_hunt_in_the_same_file_is_refused() -> None:
     hunted(Clock(), runs=1)
     with pytest.raises(BadInput, match="other settings"):
-        Record(Path("hunt.jsonl"), msgspec.structs.replace(HUNTING, first_seed=2))
+        HuntStore(Path("hunt.jsonl"), msgspec.structs.replace(HUNTING, first_seed=2))
 
 
 def hunt_command(*arguments: str) -> int:

@@ -13,13 +13,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.harness.exploring.again import Again
+from raftstorm.harness.exploring.forked_replay import ForkableSimulation
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.world.streams import Fork
-from raftstorm.results.curve import Curve, read_curve
+from raftstorm.results.failure_curve import Curve, read_curve
 from tests.command import command
-from tests.harness.exploring.simulated import experiment
+from tests.harness.exploring.helpers import experiment
 
 SMALL = ("--cluster", "sim", "--no-swarm", "--nodes", "3", "--workload", "register", "--time-limit", "8")
 CALM = (*SMALL, "--rate", "10", "--concurrency", "1n")
@@ -54,7 +54,7 @@ def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
             turned.append(due_ns)
             again.turn(Fork(at_s, 7))
 
-    again = Again(create_plan(asked), before)
+    again = ForkableSimulation(create_plan(asked), before)
     assert again.run().digest == known.digest != simulate(create_plan(asked)).digest
 
 

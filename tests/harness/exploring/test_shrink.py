@@ -12,15 +12,22 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.client import Invocation
-from raftstorm.harness.exploring.pool import Pool
-from raftstorm.harness.exploring.shrink import Failing, Shrinker, Story, cut, failing, on_nodes
-from raftstorm.harness.exploring.trial import Found, Outcome, Trial, replay_command, run_trial
+from raftstorm.harness.exploring.shrink import (
+    FailingRun,
+    Scenario,
+    Shrinker,
+    capture_failing_run,
+    restrict_to_nodes,
+    truncate,
+)
+from raftstorm.harness.exploring.trial import Finding, Outcome, Trial, run_command, run_trial
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import Script, ScriptedFault
 from raftstorm.results.store import RunFolder
 from tests.command import command
-from tests.harness.exploring.simulated import BUGGY, FOUND, MOST_SEEDS, experiment, first_finding, outcome
+from tests.harness.exploring.helpers import BUGGY, FOUND, MOST_SEEDS, experiment, first_finding, outcome
 
 SECOND = 1_000_000_000
 FAILURES = frozenset({FOUND.failure})
@@ -30,9 +37,9 @@ def fault(at_s: float, kind: str = "kill", **exact: Any) -> ScriptedFault:
     return ScriptedFault(at_s, at_s + 2, kind, exact=exact)
 
 
-def story(*, faults: int = 6, operations: int = 40, **options: Any) -> Story:
+def story(*, faults: int = 6, operations: int = 40, **options: Any) -> Scenario:
     """Fault number i and four operations are at i + 1 seconds."""
-    return Story(
+    return Scenario(
         experiment(nemesis="none", **options),
         Script(
             tuple(fault(number + 1, nodes=[f"n{number % 5 + 1}"]) for number in range(faults)),
@@ -87,7 +94,7 @@ def test_what_comes_after_the_failure_goes_first() -> None:
 
 
 def test_a_failing_another_kind_does_not_count() -> None:
-    other = Found("register: linearizable", "stale-read", "text")
+    other = Finding("register: linearizable", "stale-read", "text")
     assert not shrinker(lambda trial, script: True).fails(msgspec.structs.replace(outcome(), findings=(other,)))
     assert shrinker(lambda trial, script: True).fails(outcome(found=True))
 
@@ -101,12 +108,12 @@ def test_a_failing_another_kind_does_not_count() -> None:
     ],
 )
 def test_what_the_simulator_saw_is_of_the_same_kind(one: str, other: str, same: bool) -> None:
-    first, second = (Found("simulation", "safety", text).failure for text in (one, other))
+    first, second = (Finding("simulation", "safety", text).failure for text in (one, other))
     assert (first == second) is same
 
 
 def test_another_fate_is_tried_where_the_script_does_not_fail_by_itself() -> None:
-    failure = Failing(story(), FAILURES, begins_s=0.6, after_s=None)
+    failure = FailingRun(story(), FAILURES, begins_s=0.6, after_s=None)
     found = shrinker(lambda trial, script: "0:2:network+machine" in trial.experiment.fork).reproduce(failure)
     assert found == story().with_fate("0:2:network+machine")
     assert shrinker(lambda trial, script: False).reproduce(failure) is None
@@ -122,11 +129,11 @@ def test_it_ends_when_it_shall_with_the_smallest_so_far() -> None:
 
 
 def test_a_cut_clips_what_lasts_longer() -> None:
-    short = cut(story(), 3.5)
+    short = truncate(story(), 3.5)
     assert short.experiment.time_limit == 3.5
     assert [(fault.at_s, fault.until_s) for fault in short.script.faults] == [(1, 3), (2, 3.5), (3, 3.5)]
     assert len(short.script.operations) == 12
-    assert cut(story(), 0.5) == story()  # no operation would be left
+    assert truncate(story(), 0.5) == story()  # no operation would be left
 
 
 def test_a_story_on_fewer_nodes() -> None:
@@ -139,7 +146,7 @@ def test_a_story_on_fewer_nodes() -> None:
         fault(6, "packets", links=[["n1", "n2"]], loss=0.5),
     )
     whole = story().with_faults(faults)
-    few = on_nodes(whole, ["n2", "n4", "n5"])
+    few = restrict_to_nodes(whole, ["n2", "n4", "n5"])
     assert few.experiment.nodes == 3
     assert [(fault.at_s, fault.exact) for fault in few.script.faults] == [
         (1, {"nodes": ["n1", "n2"]}),
@@ -157,14 +164,14 @@ def test_a_story_on_fewer_nodes() -> None:
 def test_a_script_of_a_failure_fails_in_the_same_way() -> None:
     """Most do: what is not written down, as when a message was lost, may come out in another way."""
     tried, found = first_finding(**BUGGY)
-    failure = failing(create_plan(tried))
+    failure = capture_failing_run(create_plan(tried))
     assert failure is not None
     assert failure.failures == frozenset(each.failure for each in found.findings)
     assert any(map(fails_when_scripted, range(1, MOST_SEEDS)))
 
 
 def fails_when_scripted(seed: int) -> bool:
-    failure = failing(create_plan(experiment(seed=seed, **BUGGY)))
+    failure = capture_failing_run(create_plan(experiment(seed=seed, **BUGGY)))
     if failure is None:
         return False
     again = run_trial(Trial(failure.story.experiment, script=failure.story.script))
@@ -172,13 +179,13 @@ def fails_when_scripted(seed: int) -> bool:
 
 
 def test_what_does_not_fail_has_no_failure() -> None:
-    assert failing(create_plan(experiment(time_limit=2, nemesis="none"))) is None
+    assert capture_failing_run(create_plan(experiment(time_limit=2, nemesis="none"))) is None
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
 def test_from_a_run_to_a_small_one_that_can_be_made_again(capsys: pytest.CaptureFixture[str]) -> None:
     tried, _ = first_finding(bug="forget-vote", time_limit=3, swarm=False)
-    assert command(*shlex.split(replay_command(tried))[1:], "--name", "it") == 1
+    assert command(*shlex.split(run_command(tried))[1:], "--name", "it") == 1
     capsys.readouterr()
     assert command("shrink", "it", "--jobs", "1", "--json") == 0
     said = json.loads(capsys.readouterr().out.splitlines()[-1])
@@ -209,7 +216,7 @@ def test_what_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypatch: 
     (folder / "run.json").write_bytes(msgspec.json.encode(run))
     assert command("shrink", "other", "--jobs", "1") == 3
     assert "does not fail" in capsys.readouterr().err
-    monkeypatch.setattr("raftstorm.harness.cli.shrink.failing", lambda plan: Failing(story(), FAILURES, 0.5, None))
+    monkeypatch.setattr("raftstorm.harness.cli.shrink.failing", lambda plan: FailingRun(story(), FAILURES, 0.5, None))
     monkeypatch.setattr("raftstorm.harness.exploring.shrink.FATES", 1)
     assert command("shrink", "other", "--jobs", "1") == 2
     assert "in 2 attempts" in capsys.readouterr().err

@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.run import run
-from raftstorm.harness.exploring.trial import Trial, replay_command, run_trial
+from raftstorm.harness.exploring.trial import Trial, run_command, run_trial
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
-from tests.harness.exploring.simulated import BUGGY, experiment, first_finding
+from tests.harness.exploring.helpers import BUGGY, experiment, first_finding
 
 
 def test_a_bug_is_found_and_found_again() -> None:
@@ -57,7 +57,7 @@ def test_a_fork_leaves_what_was_before_it() -> None:
 
 def test_the_replay_command_makes_the_same_experiment() -> None:
     tried = experiment(fork=("1.5:2", "3:1:network+machine"), nodes=3, **BUGGY)
-    words = shlex.split(replay_command(tried))
+    words = shlex.split(run_command(tried))
     assert words[:2] == ["raftstorm", "run"]
     parsed = run.make_context("run", words[2:]).params
     given = {

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.results.night.record import Came, Ended, identity, lines
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, decode_entries, run_id
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
@@ -51,9 +51,9 @@ def begin(text: str, *options: str) -> int:
     return command("nightly", "night.toml", *options)
 
 
-def journal() -> list[Ended]:
+def journal() -> list[JournalEntry]:
     (path,) = Path("results/nights").glob("2*/journal.jsonl")
-    return lines(path.read_bytes())
+    return decode_entries(path.read_bytes())
 
 
 def test_a_night_of_both_kinds(capsys: pytest.CaptureFixture[str]) -> None:
@@ -62,8 +62,8 @@ def test_a_night_of_both_kinds(capsys: pytest.CaptureFixture[str]) -> None:
     assert told["verdict"] == "valid"
     ended = journal()
     came = Counter((one.cell, one.place, one.came) for one in ended if not one.canary)
-    assert came == {("quick", "sim", Came.VALID): 2, ("real", "local", Came.VALID): 1}
-    assert any(one.canary and one.came is Came.INVALID for one in ended)
+    assert came == {("quick", "sim", Outcome.VALID): 2, ("real", "local", Outcome.VALID): 1}
+    assert any(one.canary and one.came is Outcome.INVALID for one in ended)
     assert all(
         one.canary or one.figures["throughput"] > 0 for one in ended
     )  # it may be found before anything is served
@@ -77,7 +77,7 @@ def test_a_failure_is_kept_once_and_can_be_made_again(capsys: pytest.CaptureFixt
     bad = SIMULATED.format(name="bad", runs=4).replace('"none"', '"kill"\nnemesis-interval = 1')
     assert begin(bad + 'bug = "forget-vote"\nseed = 1\n') == 1
     summary = capsys.readouterr().out
-    failed = [one for one in journal() if one.came is Came.INVALID]
+    failed = [one for one in journal() if one.came is Outcome.INVALID]
     (kept,) = [one.run for one in failed if one.run]
     (night,) = Path("results/nights").glob("2*")
     assert json.loads((night / kept / "verdict.json").read_bytes())["verdict"] == "invalid"
@@ -102,7 +102,7 @@ def test_a_night_that_is_killed_goes_on_and_makes_every_run_once() -> None:
     assert command("nightly", "night.toml", "--resume") == 0
     ended = journal()
     assert ended[: len(before)] == before
-    assert sorted(map(identity, ended)) == [("quick", number) for number in range(8)]
+    assert sorted(map(run_id, ended)) == [("quick", number) for number in range(8)]
 
 
 def _lines() -> int:

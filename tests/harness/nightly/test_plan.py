@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftstorm.harness.nightly.cells import Cell
-from raftstorm.harness.nightly.plan import Run, Shard, runs
+from raftstorm.harness.nightly.matrix import Cell
+from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
 from raftstorm.harness.run.config.experiment import Experiment
 
 ALL = Shard()
@@ -15,11 +15,11 @@ def cell(name: str, count: int, **facts: object) -> Cell:
     return Cell(name, Experiment(cluster="sim"), None, count, **facts)  # type: ignore[arg-type]
 
 
-def planned(cells: list[Cell], seed: int = 1, shard: Shard = ALL) -> list[Run]:
-    return runs(cells, seed, shard, Path("runs"))
+def planned(cells: list[Cell], seed: int = 1, shard: Shard = ALL) -> list[PlannedRun]:
+    return plan_runs(cells, seed, shard, Path("runs"))
 
 
-def seeds(runs: list[Run]) -> dict[tuple[str, int], int]:
+def seeds(runs: list[PlannedRun]) -> dict[tuple[str, int], int]:
     return {(run.cell, run.number): run.seed for run in runs}
 
 

@@ -14,9 +14,9 @@ import pytest
 
 from raftstorm.harness.live.door import Door
 from raftstorm.results.comments import read_comments
-from raftstorm.results.night.tell import tell
+from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.serve.serving import Served, served
-from tests.results.nights import CELLS, STALE, VOTE, night
+from tests.results.nightly.fake_results import CELLS, STALE, VOTE, night
 from tests.results.test_index import write
 
 FAILURE = "failures/one?system=raft&workload=register&checker=linearizable&kind=stale-read"
@@ -26,7 +26,7 @@ FAILURE = "failures/one?system=raft&workload=register&checker=linearizable&kind=
 def with_nights(runs: Path) -> Iterator[Served]:
     nights = runs.parent / "nights"
     folders = [night(nights, day, {STALE: 0.1, VOTE: 0.05} if day > 2 else {}, sources=day) for day in range(1, 5)]
-    tell(folders[-1], folders, [])
+    write_outputs(folders[-1], folders, [])
     with served(runs) as it:
         yield it
 

@@ -17,7 +17,7 @@ from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from tests.command import command
-from tests.harness.exploring.simulated import experiment
+from tests.harness.exploring.helpers import experiment
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
 

@@ -16,7 +16,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.driver.final_states import collect_final_states, compare_states
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.simulate import Simulated, simulate
-from tests.harness.exploring.simulated import experiment
+from tests.harness.exploring.helpers import experiment
 from tests.harness.simulation.small import follower, lead, run, started, until
 from tests.harness.simulation.test_changed_node import copied
 

@@ -1,0 +1,61 @@
+"""What stays of the folders of runs."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from raftstorm.harness.nightly.config import Retention
+from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision, encode_entry
+from raftstorm.results.nightly.reader import JOURNAL
+
+NOW = datetime(2026, 12, 20, tzinfo=UTC)
+
+
+def ended(number: int, day: int, came: Outcome = Outcome.INVALID) -> JournalEntry:
+    at = f"2026-12-{day:02}T00:00:00Z"
+    return JournalEntry(
+        cell="a", number=number, seed=1, place="sim", came=came, tested=Revision(), ended=at, run=f"runs/a-{number}"
+    )
+
+
+@pytest.fixture
+def night(tmp_path: Path) -> Path:
+    """With three runs in its journal, and the folder of a fourth."""
+    journal = [ended(0, 1), ended(1, 19), ended(2, 1, Outcome.VALID)]
+    (tmp_path / JOURNAL).write_bytes(b"".join(map(encode_entry, journal)))
+    for number in range(4):
+        (tmp_path / "runs" / f"a-{number}").mkdir(parents=True)
+    (tmp_path / "failures" / "a-0").mkdir(parents=True)
+    return tmp_path
+
+
+def left(night: Path) -> list[str]:
+    return sorted(path.name for path in (night / "runs").iterdir())
+
+
+@pytest.mark.parametrize(
+    ("keep", "runs"),
+    [
+        (Retention(), ["a-0", "a-1", "a-3"]),
+        (Retention(valid="90d"), ["a-0", "a-1", "a-2", "a-3"]),
+        (Retention(failing="10d", valid="10d"), ["a-1", "a-3"]),
+        (Retention(failing="numbers"), ["a-3"]),
+    ],
+)
+def test_folders_go_when_their_time_is_over(night: Path, keep: Retention, runs: list[str]) -> None:
+    remove_expired([night, night / "none"], keep, NOW)
+    assert left(night) == runs
+    assert (night / "failures" / "a-0").exists() is ("a-0" in runs)
+
+
+def test_what_no_line_names_was_never_finished(night: Path) -> None:
+    latest = night / "runs" / "latest"
+    latest.unlink(missing_ok=True)
+    latest.symlink_to("gone")
+    remove_unfinished(night, [ended(0, 1), ended(1, 19), ended(2, 1)])
+    assert left(night) == ["a-0", "a-1", "a-2"]
+    assert not latest.is_symlink()

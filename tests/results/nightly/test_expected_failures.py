@@ -1,0 +1,27 @@
+"""Known failures, as people write them."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftstorm.results.failure import Failure
+from raftstorm.results.nightly.expected_failures import is_expected
+
+LOCK = Failure("etcd", "lock", "fenced-locks", "held-twice")
+
+
+@pytest.mark.parametrize(
+    ("text", "matches"),
+    [
+        ("etcd: lock held twice", True),
+        ("Held twice", True),
+        (str(LOCK), True),
+        ("raft: lock held twice", False),
+        ("lock held", True),
+        ("lock lost", False),
+        ("", False),
+        (": ", False),
+    ],
+)
+def test_a_text_matches_where_the_failure_has_all_its_words(text: str, matches: bool) -> None:
+    assert is_expected(LOCK, ["another one", text]) is matches

@@ -1,0 +1,31 @@
+"""Nights beside each other."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from raftstorm.results.nightly.history import cell_histories, failure_histories
+from raftstorm.results.nightly.reader import read_results
+from tests.results.nightly.fake_results import LOST, STALE, night
+
+
+def test_cells_by_nights(tmp_path: Path) -> None:
+    night(tmp_path, 1, {STALE: 1.0}, cells=["old", "reads/clock"], runs=3)
+    night(tmp_path, 2, cells=["reads/clock", "deep"], runs=4)
+    first, second, third = cell_histories(read_results(tmp_path.iterdir()))
+    assert (first.cell, second.cell, third.cell) == ("reads/clock", "deep", "old")
+    assert [square and (square.tone, square.invalid, square.judged) for square in first.squares] == [
+        ("invalid", 3, 3),
+        ("valid", 0, 4),
+    ]
+    assert second.squares[0] is None
+
+
+def test_a_failure_over_all_nights(tmp_path: Path) -> None:
+    night(tmp_path, 1, {STALE: 1.0}, cells=["reads"], runs=3)
+    night(tmp_path, 2, {LOST: 1.0}, cells=["deep"], runs=2)
+    night(tmp_path, 3, cells=["reads"], runs=5, sources=2)
+    lost, stale = failure_histories(read_results(tmp_path.iterdir()))
+    assert (lost.failure, stale.failure) == (LOST, STALE)
+    assert (stale.seen, stale.of, stale.cells, stale.versions) == (3, 8, ("reads",), ("0000001",))
+    assert (stale.first_seen, stale.last_seen) == ("2026-12-01T03:00:00Z", "2026-12-01T03:02:00Z")
