@@ -1,0 +1,71 @@
+"""The compatibility layer: names from earlier releases resolve to the current modules and objects.
+
+aliases.txt lists every alias, so the rest of the code has one name for each thing. An alias is the same object as its
+target, so no class or registry exists twice.
+
+There are two entry points. `import raftstorm` routes imports of its subpackages through `find_spec`. The first release
+had top-level packages (`checkers`, `harness`, ...); old_names.pth calls `find` for those only after every other finder
+has failed, so a user's own package of the same name wins.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from importlib import import_module, util
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from types import CodeType, ModuleType
+
+from raftstorm.old_names.attributes import add_aliases
+from raftstorm.old_names.table import ALIASES, current_module
+
+_top_level_packages: set[str] = set()
+"""The packages that this process imported without the `raftstorm.` prefix."""
+
+
+def find(package: str) -> ModuleSpec | None:
+    """Finds a package under the top-level name that it had in the first release."""
+    _top_level_packages.add(package)
+    return same_module(package)
+
+
+def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
+    """Finds a module that has moved or needs aliases. Returns None to leave it to Python's own finders."""
+    package, _, submodule = name.partition(".")
+    if package != "raftstorm":
+        return same_module(name) if submodule and package in _top_level_packages else None
+    if current_module(name) != name:
+        return same_module(name)
+    if name in ALIASES and (spec := PathFinder.find_spec(name, path)) and spec.origin:
+        spec.loader = _AliasingLoader(name, spec.origin)
+        return spec
+    return None
+
+
+def same_module(name: str) -> ModuleSpec | None:
+    """Returns a spec that imports the current module under an earlier name."""
+    spec = util.find_spec(current_module(name))
+    if spec is None:
+        return None
+    is_package = spec.submodule_search_locations is not None
+    return ModuleSpec(name, _RedirectingLoader(), is_package=is_package)  # type: ignore[arg-type]
+
+
+class _AliasingLoader(SourceFileLoader):
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        add_aliases(module, ALIASES[self.name])
+
+
+class _RedirectingLoader:
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        # An import returns whatever is in sys.modules afterwards, so the empty placeholder is discarded.
+        sys.modules[module.__name__] = import_module(current_module(module.__name__))
+
+    def get_code(self, name: str) -> CodeType | None:
+        """Supports `python -m` with an earlier name."""
+        spec = util.find_spec(current_module(name))
+        return None if spec is None else spec.loader.get_code(spec.name)  # type: ignore[union-attr]

@@ -1,0 +1,78 @@
+"""The marker protocols and accessors that `raftstorm.harness.system.Traits` replaced."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol, runtime_checkable
+
+from raftstorm.harness.cluster import Stored
+from raftstorm.harness.cluster.local.relay.connection import LINUX_GIVES_UP_S
+from raftstorm.harness.system import Program, System, traits
+
+
+@runtime_checkable
+class RunsProgram(Protocol):
+    @property
+    def program(self) -> Program: ...
+
+
+@runtime_checkable
+class HasWorkloads(Protocol):
+    @property
+    def workloads(self) -> Sequence[str]: ...
+
+
+@runtime_checkable
+class DeliversAgain(Protocol):
+    @property
+    def at_least_once(self) -> bool: ...
+
+
+@runtime_checkable
+class NamesFiles(Protocol):
+    @property
+    def files(self) -> Mapping[Stored, str]: ...
+
+
+@runtime_checkable
+class SendsAsDialled(Protocol):
+    @property
+    def sends_as_dialled(self) -> bool: ...
+
+
+@runtime_checkable
+class StartsSlowly(Protocol):
+    @property
+    def starts_within_s(self) -> float: ...
+
+
+@runtime_checkable
+class BearsDrift(Protocol):
+    @property
+    def bears_drift(self) -> bool: ...
+
+
+@runtime_checkable
+class GivesUp(Protocol):
+    @property
+    def gives_up_s(self) -> float: ...
+
+
+def bears_drift(system: System) -> bool:
+    return traits(system).bears_drift
+
+
+def sends_as_dialled(system: System) -> bool:
+    return traits(system).sends_as_dialled
+
+
+def at_least_once(system: System) -> bool:
+    return traits(system).at_least_once
+
+
+def patience_s(system: System, usual_s: float) -> float:
+    return max(usual_s, traits(system).starts_within_s)
+
+
+def gives_up_s(system: System) -> float:
+    return traits(system).gives_up_s or LINUX_GIVES_UP_S

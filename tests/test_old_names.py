@@ -1,0 +1,81 @@
+"""The compatibility layer. tests/released checks it against what each release offered."""
+
+import asyncio
+import inspect
+from importlib import import_module
+from pkgutil import resolve_name
+from types import ModuleType
+
+import pytest
+
+from raftstorm.old_names.attributes import add_aliases
+from raftstorm.old_names.table import ALIASES, MOVED
+
+SOURCE = """
+class Journal:
+    def __init__(self, timeout=1):
+        self.timeout = timeout
+    def append(self, entry):
+        return [entry]
+    @classmethod
+    def create(cls, timeout):
+        return cls(timeout)
+
+async def wait(timeout):
+    return timeout
+"""
+TABLE = {
+    "Log": "Journal",
+    "Error": "harness.errors:RaftstormError",
+    "Journal.add": "append",
+    "Journal.limit": "timeout",
+    "Journal.make": "create",
+    "Journal.__init__(limit)": "timeout",
+    "Journal.create(limit)": "timeout",
+    "wait(limit)": "timeout",
+}
+
+
+@pytest.fixture
+def module():
+    module = ModuleType("example")
+    exec(SOURCE, vars(module))
+    add_aliases(module, TABLE)
+    return module
+
+
+def test_an_alias_is_the_same_object(module):
+    assert module.Log is module.Journal
+    assert module.Error is resolve_name("raftstorm.harness.errors:RaftstormError")
+    assert not hasattr(module, "Other")
+
+
+def test_members_are_read_and_written_under_either_name(module):
+    journal = module.Log.make(limit=2)
+    journal.limit += 1
+    assert (journal.timeout, journal.add("x")) == (3, ["x"])
+
+
+def test_an_override_under_the_old_name_takes_effect_and_can_call_super(module):
+    class Doubled(module.Log):
+        def add(self, entry):
+            return super().add(entry) * 2
+
+    assert Doubled().append("x") == Doubled().add("x") == ["x", "x"]
+
+
+def test_keyword_arguments(module):
+    assert module.Log(limit=5).timeout == module.Log(5).timeout == asyncio.run(module.wait(limit=5)) == 5
+    assert inspect.iscoroutinefunction(module.wait)
+    with pytest.raises(TypeError, match="multiple values"):
+        module.Log(limit=1, timeout=2)
+
+
+def test_every_moved_module_is_imported_once():
+    for old, new in MOVED.items():
+        assert import_module(f"raftstorm.{old}") is import_module(f"raftstorm.{new}")
+
+
+def test_every_alias_has_a_target():
+    names = [(module, name) for module, aliases in ALIASES.items() for name in aliases if name.isidentifier()]
+    assert [(module, name) for module, name in names if not hasattr(import_module(module), name)] == []
