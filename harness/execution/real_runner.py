@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
 from importlib.metadata import version
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO
 
 import msgspec
 
@@ -42,7 +42,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator, Environment, wait_leader
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.run.steering.controller import Steering
 from raftstorm.harness.script import write_script
@@ -52,8 +52,6 @@ from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, write_atomically
 
 log = logging.getLogger("raftstorm")
-
-REFRESH_S: Final = 0.25
 
 
 class _LogFile(logging.FileHandler):

@@ -8,30 +8,23 @@ import traceback
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.stored_run import incomplete_run_results, run_checkers
-from raftstorm.harness.run.checking.verdict_json import serialize_anomalies, verdict_object
+from raftstorm.harness.execution.in_memory import evidence_of, judge_simulated
+from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.run.driver.final_states import compare_states
 from raftstorm.harness.script import Script
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.stored import with_causes
 from raftstorm.results.failure import Failure, failure, with_rules
 
-if TYPE_CHECKING:
-    from raftstorm.harness.simulation.simulate import Simulated
-
-CHECKER_LIMIT_S: Final = 60.0
-"""For each checker in a trial: a time-out is not a finding."""
 DEFAULTS: Final[Mapping[str, Any]] = {"cluster": "sim", "workload": "all", "time-limit": 20.0, "rate": 60.0}
 """The defaults of searches, where they differ from those of a run: shorter and calmer runs mean more runs, and more
 beginnings; each run draws some of all workloads."""
@@ -129,39 +122,6 @@ def _simulated(trial: Trial, seed: int) -> Outcome:
         faults=dict(_effective(history)),
         states=tuple((state, round(at / 1e9, 6)) for state, at in coverage.fingerprints()) if coverage else (),
     )
-
-
-def judge_simulated(simulated: Simulated, history: History) -> list[Result]:
-    """In the same way as judge_run judges a folder."""
-    experiment = simulated.experiment
-    logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
-    recording = Recording(history, traces_of(simulated), logs, experiment.nemesis)
-    seen = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
-    results = run_checkers(experiment, recording, seen, CHECKER_LIMIT_S, 1)
-    return results if simulated.states is None else [*results, compare_states(simulated.states)]
-
-
-def traces_of(simulated: Simulated) -> dict[str, list[dict[str, Any]]]:
-    return {name: [msgspec.json.decode(line) for line in lines] for name, lines in simulated.traces.items()}
-
-
-def evidence_of(simulated: Simulated, history: History) -> Evidence:
-    """In virtual time, the nodes' clocks begin with the run."""
-    return Evidence.of(history, traces_of(simulated), {"mono_base_ns": 0})
-
-
-def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
-    """The content of verdict.json, for a run that does not fit on the disk."""
-    history = decode(b"".join(simulated.history))
-    results = judge_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
-    verdict = verdict_object(results, history, simulated.experiment.nemesis)
-    return with_causes(verdict, evidence_of(simulated, history)) | {
-        "run": None,
-        "seed": simulated.experiment.seed,
-        "phases": simulated.phases,
-        "interrupted": msgspec.to_builtins(simulated.interrupted),
-        "seconds": simulated.end / 1e9,
-    }
 
 
 def first_findings(results: Iterable[Result], evidence: Evidence | None = None) -> tuple[Finding, ...]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Protocol, Self
@@ -14,8 +16,10 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
 from raftstorm.results.text import for_terminal, printable
 
+REFRESH_S = 0.25
 RATE_OVER_S = 2.0
 SERVING = ("main", "healing", "final reads")
 """Phases in which clients can reach nodes. In other phases a rate, a leader and faults would be misleading."""
@@ -213,3 +217,22 @@ def display(progress: Progress) -> Display:
     """The live panel if stderr is a terminal, otherwise plain lines."""
     console = RunConsole(stderr=True)
     return LiveDisplay(progress, console) if console.is_terminal else PlainDisplay(progress, console)
+
+
+@contextmanager
+def redrawn(progress: Progress, shown: Display) -> Iterator[None]:
+    """Nothing else may use the display meanwhile."""
+    ended = threading.Event()
+
+    def redraw() -> None:
+        while not ended.wait(REFRESH_S):
+            progress.note(KEY_PROGRESS.words())
+            shown.refresh()
+
+    thread = threading.Thread(target=redraw, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()

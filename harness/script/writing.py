@@ -18,7 +18,7 @@ from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedC
 
 def write_script(script: Script, *, head: Iterable[str] = ()) -> str:
     """The text of a file. `head`: lines of comment above the faults."""
-    parts = [f"# {_one_line(line)}\n" for line in (*head, said())]
+    parts = [f"# {_one_line(line)}\n" for line in (*head, format_comment())]
     parts += ["\n" + "".join(_fault_lines(fault)) for fault in script.faults]
     parts += ["\n" + "".join(_said_lines(said)) for said in script.timed_commands]
     parts += ["\n" + "".join(_operation_lines(operation)) for operation in script.operations]

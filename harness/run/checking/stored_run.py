@@ -30,7 +30,6 @@ from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.final_states import compare_states
-from raftstorm.harness.run.own_checkers import own_checkers, with_checkers
 from raftstorm.harness.system import System
 from raftstorm.harness.workload import Workload
 from raftstorm.results.cause.evidence import Evidence
@@ -203,3 +202,13 @@ def filter_history(history: History, kind: Callable[[Operation], bool]) -> Histo
             if operation.completion is not None:
                 kept.add(operation.completion.index)
     return replace(history, events=[event for event in history.events if event.index in kept])
+
+
+def own_checkers(experiment: Experiment) -> list[Checker]:
+    """Raises BadInput, with the nearest name, if there is no checker of a name."""
+    return [plugins.load("checker", name) for name in experiment.checker]
+
+
+def with_checkers(experiment: Experiment, names: Sequence[str]) -> Experiment:
+    """The same experiment, also judged by these checkers."""
+    return msgspec.structs.replace(experiment, checker=tuple(dict.fromkeys([*experiment.checker, *names])))

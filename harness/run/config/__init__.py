@@ -1,0 +1,1 @@
+"""Run options, their validation, and the plan that is built from them."""

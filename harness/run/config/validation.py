@@ -58,10 +58,9 @@ def _check_numbers(experiment: Experiment) -> None:
             raise BadInput(f"A {name} of {value:g} s cannot work: --{name} takes {bound}.")
     if experiment.least_served is not None and not 0 <= experiment.least_served <= 100:
         raise BadInput(f"--least-served takes 0 to 100 percent, not {experiment.least_served:g}.")
-    if experiment.drift and not DRIFT_RANGE_PERCENT[0] <= experiment.drift <= DRIFT_RANGE_PERCENT[1]:
-        raise BadInput(
-            f"--drift takes 0, or {DRIFT_RANGE_PERCENT[0]:g} to {DRIFT_RANGE_PERCENT[1]:g} percent, not {experiment.drift:g}."
-        )
+    low, high = DRIFT_RANGE_PERCENT
+    if experiment.drift and not low <= experiment.drift <= high:
+        raise BadInput(f"--drift takes 0, or {low:g} to {high:g} percent, not {experiment.drift:g}.")
     if experiment.drift_bound is not None and not 0 <= experiment.drift_bound < 100:
         raise BadInput(f"--drift-bound takes 0 to less than 100 percent, not {experiment.drift_bound:g}.")
     if experiment.drift_bound is not None and experiment.drift is None:

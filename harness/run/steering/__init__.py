@@ -1,0 +1,1 @@
+"""Interactive commands, such as `kill leader`, that control a run in progress."""

@@ -16,7 +16,7 @@ def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
         conductor.stop()
         await conduct(conductor)
 
-    monkeypatch.setattr(Coordinator, "conduct", stopped)
+    monkeypatch.setattr(Coordinator, "run", stopped)
     plan, _ = dispatch.prepare_plan({"cluster": "sim", "steered": True, "seed": 1, "nemesis": "none"})
     simulation = Simulation(plan, steered=True)
     simulation.run()

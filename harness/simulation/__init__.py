@@ -1,0 +1,1 @@
+"""The deterministic simulator: a whole run in one process and in virtual time."""

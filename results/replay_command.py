@@ -1,0 +1,55 @@
+"""Builds the `raftstorm replay` command that reports, summaries and test failures print.
+
+A run directory may come from anywhere, so `replay` never takes code, commands or hosts from it. The printed command
+spells those options out, where the user sees them before running it.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from raftstorm.results.errors import StoreError
+from raftstorm.results.store import RunFolder
+
+NOT_REPLAYED: Final = frozenset({"name", "results", "runs", "keep", "schedule", "opens", "unattended"})
+"""Options that a replay does not inherit."""
+_DATA_OPTIONS: Final = frozenset({"cluster", "concurrency", "fork", "read-mode", "judge-reads", "schedule-shape"})
+_NAME_OPTIONS: Final = frozenset({"system", "workload", "nemesis", "checker", "bug"})
+"""Options that are safe when they select something installed by its plain name, rather than a file or a module."""
+
+
+def replay_command(directory: Path, run: Mapping[str, Any] | None = None) -> str:
+    """Returns the shell command that replays a run. `run` is its run.json, read from `directory` by default.
+
+    The path is relative to the working directory if possible, so that it also fits a downloaded artifact.
+    """
+    if run is None:
+        with suppress(StoreError):
+            run = RunFolder(directory).run()
+    with suppress(ValueError, OSError):
+        directory = directory.relative_to(Path.cwd())
+    path = f"./{directory}" if str(directory).startswith("-") else str(directory)
+    options = (run or {}).get("options")
+    explicit = explicit_options(options) if isinstance(options, Mapping) else {}
+    flags = [word for name, value in explicit.items() for word in (f"--{name}", value)]
+    return shlex.join(["raftstorm", "replay", path, *flags])
+
+
+def explicit_options(options: Mapping[str, Any]) -> dict[str, str]:
+    """Returns the recorded options that the user must repeat on the command line, with their values.
+
+    Every text option counts unless it is known to be plain data, so a newly added option is safe by default.
+    """
+    explicit = {}
+    for name, value in options.items():
+        if not value or isinstance(value, int | float) or name in NOT_REPLAYED | _DATA_OPTIONS:
+            continue
+        text = ",".join(map(str, value)) if isinstance(value, list | tuple) else str(value)
+        if name not in _NAME_OPTIONS or not re.fullmatch(r"[\w,-]+", text):
+            explicit[name] = text
+    return explicit
