@@ -183,7 +183,7 @@ class Runner:
         if self._experiment.tcpdump:
             self._traffic = PacketCapture(place.nodes)
             with self._phase("keeping traffic"):
-                await self._traffic.keep()
+                await self._traffic.start()
 
         def saw(status: bytes) -> None:
             with suppress(OSError):  # it is for the report alone: no reason to stop watching
