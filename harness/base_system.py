@@ -53,7 +53,7 @@ class BaseSystem(ABC):
     def check(self, options: Mapping[str, Any]) -> None:
         """Raises BadInput for a changed node, and for an unknown bug."""
         if options.get("source") is not None:
-            raise BadInput(f"--node-source brings a changed node of the system raft: --system {self.name} takes none.")
+            raise BadInput(f"--system {self.name} does not support --node-source: it does not run from source.")
         bug, bugs = options.get("bug"), self.bugs(options)
         if bug is not None and bug not in bugs:
             raise unknown(f"bug of {self.name}", bug, sorted(bugs) or ["none"])

@@ -6,6 +6,8 @@ The bundled Raft node is one (`harness.systems.raft`); others are added by the e
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
 import msgspec
@@ -113,15 +115,6 @@ class Program(msgspec.Struct, frozen=True):
         return f"command -v {self.command}"
 
 
-@runtime_checkable
-class RunsProgram(Protocol):
-    """A system whose server is a single program that `start_server` finds by its name. So a run can bring another one
-    in the place of the installed one (`--server`)."""
-
-    @property
-    def program(self) -> Program: ...
-
-
 class System(Protocol):
     @property
     def name(self) -> str: ...
@@ -180,23 +173,6 @@ class TellsVersion(Protocol):
         """None if the node does not answer in time."""
 
 
-@runtime_checkable
-class HasWorkloads(Protocol):
-    """A system that is made for other workloads than those which a run has by default."""
-
-    @property
-    def workloads(self) -> Sequence[str]:
-        """What a run has if none are asked for."""
-
-
-@runtime_checkable
-class DeliversAgain(Protocol):
-    """A system whose queues promise that each element comes out at least once: perhaps again, and in any order."""
-
-    @property
-    def at_least_once(self) -> bool: ...
-
-
 class Held(msgspec.Struct, frozen=True):
     """What a node holds of one part of its state, once it has applied the log up to this index."""
 
@@ -231,56 +207,42 @@ class ReplacesNodes(Protocol):
         """`membership`: its own, which other faults change too."""
 
 
-@runtime_checkable
-class NamesFiles(Protocol):
-    """A system that says which of its nodes' files hold what, so that disk faults can be aimed."""
+@dataclass(frozen=True, kw_only=True)
+class Traits:
+    """The optional attributes of a system, with their defaults. A system sets only those that differ."""
 
-    @property
-    def files(self) -> Mapping[Stored, str]:
-        """Patterns of their paths in the folder of data, in shell notation."""
-
-
-@runtime_checkable
-class SendsAsDialled(Protocol):
-    """A system whose nodes send messages to each other only on TCP connections that they dialled, to the port of the
-    other's `Node.peer_address`; a one-way cut can then leave the other direction open. (etcd's nodes, for example, also
-    send on connections that the receiver has dialled.)"""
-
-    @property
-    def sends_as_dialled(self) -> bool: ...
-
-
-@runtime_checkable
-class StartsSlowly(Protocol):
-    """A system whose servers need more time than most until they answer."""
-
-    @property
-    def starts_within_s(self) -> float:
-        """After their start, on a busy machine."""
-
-
-@runtime_checkable
-class BearsDrift(Protocol):
-    """A system whose servers run correctly while their monotonic clock runs fast or slow, and report it
-    (`Status.mono`). They read it through the C library, and never ask the kernel to wait until a given time: under
-    libfaketime that would last forever, as with Python's time.sleep and waits for a lock with a time-out."""
-
-    @property
-    def bears_drift(self) -> bool: ...
+    workloads: Sequence[str] = ()
+    """The default workloads. If empty, they follow from the operations and read modes that the system supports."""
+    at_least_once: bool = False
+    """True if queues may deliver an element more than once, and in any order."""
+    starts_within_s: float = 0.0
+    """How long a server may take to become ready on a busy machine, if the usual timeouts are too short."""
+    program: Program | None = None
+    """The server's executable, if it is a single file. `--server` can then replace it."""
+    files: Mapping[Stored, str] = field(default_factory=dict)
+    """Glob patterns for log and snapshot files in the data directory, so that disk faults can target either."""
+    sends_as_dialled: bool = False
+    """True if nodes send peer messages only on connections that they opened themselves. A one-way partition can then
+    leave the other direction working. (etcd also sends on connections that the receiver opened.)"""
+    gives_up_s: float | None = None
+    """The TCP_USER_TIMEOUT of peer connections, which the local backend emulates. None means the Linux default."""
+    bears_drift: bool = False
+    """True if servers work while their monotonic clock runs fast or slow, and report it in `Status.mono`. They must
+    read it through libc and never wait for an absolute deadline, which would block forever under libfaketime."""
+    source_directory: Path | None = None
+    """The server's Python sources, if it runs from source. Runs record their commit; `--node-source` replaces them."""
+    simulated: bool = False
+    """True if the simulator can run this system."""
+    client_ports: Sequence[int] = ()
+    """The standard numbers of the ports that clients use. The first is the main one."""
+    peer_ports: Sequence[int] = ()
+    """The ports that nodes use among themselves, in the same form as `client_ports`."""
+    data_directory: str | None = None
+    """Where an unmodified image stores its data, if the volumes in the compose file do not make that clear."""
+    client_only: bool = False
+    """True if the system cannot install or start servers, so that they must come from a compose file."""
 
 
-def bears_drift(system: System) -> bool:
-    return isinstance(system, BearsDrift) and system.bears_drift
-
-
-def patience_s(system: System, usual_s: float) -> float:
-    """How long to wait for servers that were started."""
-    return max(usual_s, system.starts_within_s) if isinstance(system, StartsSlowly) else usual_s
-
-
-def sends_as_dialled(system: System) -> bool:
-    return isinstance(system, SendsAsDialled) and system.sends_as_dialled
-
-
-def at_least_once(system: System) -> bool:
-    return isinstance(system, DeliversAgain) and system.at_least_once
+def traits(system: object) -> Traits:
+    """Read a system's optional attributes. Systems need no base class, so the defaults are filled in here."""
+    return Traits(**{item.name: getattr(system, item.name) for item in fields(Traits) if hasattr(system, item.name)})

@@ -46,7 +46,7 @@ from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.run.steering.controller import Steering
 from raftstorm.harness.script import write_script
-from raftstorm.harness.system import System, TellsVersion, patience_s
+from raftstorm.harness.system import System, TellsVersion, traits
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, write_atomically
@@ -193,7 +193,7 @@ class Runner:
         self._progress.leader = lambda: _leader_words(monitor)
         monitor.start()
         try:
-            deadline_s = patience_s(self._system, LEADER_DEADLINE_S)
+            deadline_s = max(traits(self._system).starts_within_s, LEADER_DEADLINE_S)
             with self._phase("waiting for a leader", deadline_s):
                 await wait_leader(world, monitor, deadline_s)
             await self._ask_version(world, place)

@@ -13,13 +13,14 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.harness import plugins
 from raftstorm.harness.exploring.search_store import Lines
 from raftstorm.harness.nightly.git_checkout import export_commit
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import Crews
 from raftstorm.harness.nightly.scheduler import result
-from raftstorm.harness.node.bundle import shipped_source
+from raftstorm.harness.system import traits
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import PAIRS, NightlyResult, read_result, read_results
 from raftstorm.results.nightly.regressions import suspected_regressions
@@ -74,12 +75,15 @@ def _doubts(
         own = [run for run in runs if run.cell == cell and not run.canary]
         old = next(run.tested for night in reversed(earlier) for run in reversed(night.judged) if run.cell == cell)
         new = next(run.tested for run in tonight.judged if run.cell == cell)
-        if not own or own[0].experiment.system != "raft" or old.commit is None or old.clean is False:
+        if not own or old.commit is None or old.clean is False:
             continue
-        source = own[0].experiment.node_source
+        experiment = own[0].experiment
+        source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
+        if source is None:
+            continue
         (folder / SOURCES).mkdir(exist_ok=True)
         place = folder / SOURCES / old.commit
-        sources = export_commit(shipped_source() if source is None else Path(source), old.commit, place)
+        sources = export_commit(Path(source), old.commit, place)
         if sources is not None:
             yield Doubt(own[:MOST], sources, old, new)
 

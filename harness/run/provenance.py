@@ -9,9 +9,9 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.node.bundle import shipped_source
+from raftstorm.harness import plugins
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.system import traits
 from raftstorm.results.nightly.journal_entry import Revision
 
 GIT_TIMEOUT_S: Final = 5.0
@@ -22,14 +22,8 @@ _DETACHED: Final = "(detached)"
 def identify_system(experiment: Experiment) -> Revision:
     """Of systems that are not ours there are no sources here: who tells a version tells it while it runs."""
     told = Revision(system=experiment.system, raftstorm=version("raftstorm"))
-    if experiment.node_source is not None:
-        return with_git_state(told, Path(experiment.node_source))
-    if experiment.system != "raft":
-        return told
-    try:
-        return with_git_state(told, shipped_source())
-    except RaftstormError:
-        return told
+    source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
+    return told if source is None else with_git_state(told, Path(source))
 
 
 def with_git_state(told: Revision, folder: Path) -> Revision:

@@ -17,7 +17,7 @@ from raftstorm.harness.shell.disks import ShellDisks, ShellPower
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.packets import ShellPackets
 from raftstorm.harness.shell.processes import ShellProcesses
-from raftstorm.harness.system import ChangesMembers, ReplacesNodes, System, sends_as_dialled
+from raftstorm.harness.system import ChangesMembers, ReplacesNodes, System, traits
 from raftstorm.harness.world import World
 
 
@@ -27,7 +27,7 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, frail_d
     processes = ShellProcesses(world, nodes, system)
     membership = system.membership(world, nodes) if isinstance(system, ChangesMembers) else None
     return Capabilities(
-        network=ShellNetwork(world, nodes, PacketFilter(answers_pass=sends_as_dialled(system))),
+        network=ShellNetwork(world, nodes, PacketFilter(answers_pass=traits(system).sends_as_dialled)),
         processes=processes,
         clocks=ShellClocks(world, nodes, system),
         packets=ShellPackets(world, nodes),

@@ -13,7 +13,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftstorm.harness.node.capabilities import Harm, Stored
-from raftstorm.harness.system import NamesFiles, System
+from raftstorm.harness.system import System, traits
 
 ANY: Final = ("*",)
 
@@ -51,8 +51,8 @@ def draw_wound(files: Iterable[Durable], harm: Harm, rng: Random, among: Sequenc
 
 def patterns(system: System, stored: Stored | None) -> Sequence[str]:
     """Patterns for the paths of files with this content (None: any). Empty if the system does not say."""
-    if isinstance(system, NamesFiles):
-        return [*system.files.values()] if stored is None else [system.files[stored]]
+    if files := traits(system).files:
+        return [*files.values()] if stored is None else [files[stored]]
     return ANY if stored is None else ()
 
 

@@ -9,7 +9,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state, signal, starved_s
 from raftstorm.harness.shell.shell import Details, Trouble, by_name, on_each
-from raftstorm.harness.system import System, patience_s
+from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
 ANSWER_DEADLINE_S: Final = 10.0
@@ -61,7 +61,7 @@ class ShellProcesses:
         return {"pid": pid, "answered_after_s": round((self._world.now() - began) / 1e9, 3)}
 
     async def _wait_answer(self, node: Node, pid: int) -> None:
-        deadline_s = patience_s(self._system, ANSWER_DEADLINE_S)
+        deadline_s = max(traits(self._system).starts_within_s, ANSWER_DEADLINE_S)
         last_ns = self._world.now() + int(deadline_s * 1e9)
         while await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
             if await process_state(node, pid) == GONE:

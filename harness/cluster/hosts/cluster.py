@@ -38,7 +38,7 @@ from raftstorm.harness.shell.probe_ports import LEAST, USUAL, ProbePorts, free_p
 from raftstorm.harness.shell.queueing import Queueing
 from raftstorm.harness.shell.server import do
 from raftstorm.harness.shell.shell import Trouble
-from raftstorm.harness.system import System, sends_as_dialled
+from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
 REACH_S: Final = 3.0
@@ -114,7 +114,7 @@ class HostsCluster:
         )
 
     def _network(self, world: World, system: System) -> ShellNetwork:
-        barrier = PacketFilter(answers_pass=sends_as_dialled(system), chains=self._chains())
+        barrier = PacketFilter(answers_pass=traits(system).sends_as_dialled, chains=self._chains())
         return ShellNetwork(world, self._nodes, barrier)
 
     def _queueing(self) -> Queueing:

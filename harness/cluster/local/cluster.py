@@ -20,9 +20,9 @@ from raftstorm.harness.cluster.local.line import RelayLine, start_relay
 from raftstorm.harness.cluster.local.marks import NODE, RUN
 from raftstorm.harness.cluster.local.network import RelayBarrier
 from raftstorm.harness.cluster.local.packets import LocalPackets
-from raftstorm.harness.cluster.local.patience import gives_up_s
 from raftstorm.harness.cluster.local.ports import HOST, Ports
 from raftstorm.harness.cluster.local.relay.commands import Begin, Patience, Seat
+from raftstorm.harness.cluster.local.relay.connection import LINUX_GIVES_UP_S
 from raftstorm.harness.cluster.local.resets import LocalResets
 from raftstorm.harness.cluster.together import all_of
 from raftstorm.harness.control.local import LocalControl
@@ -34,7 +34,7 @@ from raftstorm.harness.node.layout import Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.server import PID_FILE
-from raftstorm.harness.system import System
+from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
 _OURS: Final = ("python3-msgpack",)
@@ -83,7 +83,7 @@ class LocalCluster:
 
     def able(self, world: World, system: System) -> Capabilities:
         assert self._relay is not None, "the cluster has not been brought up"
-        self._relay.order(Patience(gives_up_s(system)))
+        self._relay.order(Patience(traits(system).gives_up_s or LINUX_GIVES_UP_S))
         reached = capabilities(world, self._nodes, system, frail_disks=self._frail_disks)
         return Capabilities(
             network=ShellNetwork(world, self._nodes, RelayBarrier(self._relay, self._probe_addresses)),

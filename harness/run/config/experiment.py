@@ -16,7 +16,7 @@ from raftstorm.harness.nemesis.schedule import INTERVAL_S, rarity_of
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
 from raftstorm.harness.run.config.backends import needs_faulty_disks
 from raftstorm.harness.run.config.selection import NONE, USUAL
-from raftstorm.harness.system import at_least_once
+from raftstorm.harness.system import traits
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.harness.world.streams import Fork, parse_fork
 
@@ -170,7 +170,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             keys=self.keys,
             ops_per_key=self.ops_per_key,
             call_timeout_s=self.call_timeout,
-            at_least_once=at_least_once(plugins.load("system", self.system)),
+            at_least_once=traits(plugins.load("system", self.system)).at_least_once,
             lease_share=self.lease_share,
         )
 

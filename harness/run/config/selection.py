@@ -9,7 +9,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.backends import available_capabilities
 from raftstorm.harness.session import among_all
-from raftstorm.harness.system import HasWorkloads
+from raftstorm.harness.system import traits
 
 ALL: Final = "all"
 NONE: Final = "none"
@@ -24,8 +24,7 @@ DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 
 def default_workloads(system: object) -> tuple[str, ...]:
     """Those that a system has of its own where none are asked for; usually none."""
-    found = plugins.load("system", system) if isinstance(system, str) and system in plugins.names("system") else None
-    return tuple(found.workloads) if isinstance(found, HasWorkloads) else ()
+    return tuple(traits(plugins.load("system", system)).workloads) if isinstance(system, str) else ()
 
 
 def resolve_workloads(asked: Sequence[str], system: str = "raft") -> tuple[str, ...]:

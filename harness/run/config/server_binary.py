@@ -13,7 +13,7 @@ from typing import Final
 from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import PROGRAMS, last_words
-from raftstorm.harness.system import RunsProgram, System
+from raftstorm.harness.system import System, traits
 
 _BEGINNINGS: Final = (b"\x7fELF", b"#!")
 """Of what Linux can execute."""
@@ -23,8 +23,8 @@ UPLOAD_TIMEOUT_S: Final = 120.0
 
 def check_accepts_binary(system: System) -> None:
     """Raises BadInput."""
-    if not isinstance(system, RunsProgram):
-        hint = " (give --node-source)" if system.name == "raft" else ""
+    if traits(system).program is None:
+        hint = " (give --node-source)" if traits(system).source_directory else ""
         raise BadInput(f"--server brings the program that a node runs: --system {system.name} takes none{hint}.")
 
 
@@ -41,11 +41,12 @@ def read_program(path: str) -> bytes:
 
 async def upload(program: bytes, nodes: Sequence[Node], system: System) -> None:
     """To one node after another, as they share the way there. Raises ControlError."""
-    assert isinstance(system, RunsProgram), "an experiment with a server has a system that takes one"
+    installed = traits(system).program
+    assert installed is not None, "an experiment with a server has a system that takes one"
     packed = await asyncio.to_thread(gzip.compress, program, 1)
     for node in nodes:
         folder = f"{node.layout.code}/{PROGRAMS}"
-        path = shlex.quote(f"{folder}/{system.program.command}")
+        path = shlex.quote(f"{folder}/{installed.command}")
         unpack = f"mkdir -p {shlex.quote(folder)} && gzip -d > {path} && chmod 755 {path}"
         brought = await node.control.run(unpack, input=packed, timeout_s=UPLOAD_TIMEOUT_S)
         if brought.exit_code != 0:
@@ -54,13 +55,13 @@ async def upload(program: bytes, nodes: Sequence[Node], system: System) -> None:
 
 def required_packages(system: System, *, own_server: bool) -> Sequence[str]:
     """Debian packages that a run's nodes need: none for a program that it brings."""
-    if not own_server or not isinstance(system, RunsProgram):
+    if not own_server or (installed := traits(system).program) is None:
         return system.packages
-    return [package for package in system.packages if package != system.program.package]
+    return [package for package in system.packages if package != installed.package]
 
 
 def remaining_prerequisites(system: System, demands: Mapping[str, str], *, own_server: bool) -> Mapping[str, str]:
     """The same for nodes that were not made for the run: what they have to have."""
-    if not own_server or not isinstance(system, RunsProgram):
+    if not own_server or (installed := traits(system).program) is None:
         return demands
-    return {what: test for what, test in demands.items() if test != system.program.test}
+    return {what: test for what, test in demands.items() if test != installed.test}

@@ -20,7 +20,7 @@ from raftstorm.harness.run.config.clock_drift import DRIFT_RANGE_PERCENT
 from raftstorm.harness.run.config.experiment import DEFAULT_CONCURRENCY, Experiment, parse_concurrency
 from raftstorm.harness.run.config.limitations import Limitation, missing_root_reason
 from raftstorm.harness.run.config.server_binary import check_accepts_binary
-from raftstorm.harness.system import bears_drift
+from raftstorm.harness.system import traits
 from raftstorm.harness.world.streams import parse_fork
 
 if TYPE_CHECKING:
@@ -88,11 +88,10 @@ def _check_choices(experiment: Experiment, inventory: Inventory | None) -> None:
         raise BadInput(f"--{name} is for simulated runs: give --cluster sim too.")
     if experiment.tcpdump:
         _check_traffic(experiment, inventory)
-    if experiment.system not in plugins.names("system"):
-        raise plugins.unknown("system", experiment.system, plugins.names("system"))
+    system = plugins.load("system", experiment.system)
     if experiment.server is not None:
-        check_accepts_binary(plugins.load("system", experiment.system))
-    if experiment.drifts and not bears_drift(plugins.load("system", experiment.system)):
+        check_accepts_binary(system)
+    if experiment.drifts and not traits(system).bears_drift:
         raise BadInput(f"--system {experiment.system} cannot have --drift: its servers are not made to run under one.")
     for name in experiment.checker:
         plugins.load("checker", name)
@@ -134,7 +133,7 @@ def _check_simulated(experiment: Experiment) -> None:
             parse_fork(text)
     except ValueError as error:
         raise BadInput(f"--fork {error}.") from error
-    if experiment.system != "raft":
+    if not traits(plugins.load("system", experiment.system)).simulated:
         raise BadInput(f"Only the bundled node can be simulated: --cluster sim takes no --system {experiment.system}.")
     if experiment.keep:
         raise BadInput("--keep says something about nodes that are processes: --cluster sim has none.")

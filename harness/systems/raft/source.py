@@ -11,10 +11,6 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.node.bundle import ENTRY as ENTRY
-from raftstorm.harness.node.bundle import node_files as node_files
-from raftstorm.harness.node.bundle import pack as pack
-from raftstorm.harness.node.bundle import shipped_source as shipped_source
 from raftstorm.harness.system import Bug
 
 _BUGS: Final = "bugs.py"

@@ -58,9 +58,14 @@ class RaftSystem:
     lacks: Final[Mapping[str, str]] = {}
     sends_as_dialled: Final = True
     bears_drift: Final = True
+    simulated: Final = True
     gives_up_s: Final = 1.5
     """The value that node_image/runtime/links.py sets."""
     files: Final[Mapping[Stored, str]] = {Stored.LOG: "wal-*", Stored.SNAPSHOT: "snapshot"}
+
+    @property
+    def source_directory(self) -> Path:
+        return shipped_source()
 
     def checkers(self) -> Sequence[Checker]:
         return (ElectionSafety(), LeaderSafety(), StateMachineSafety(), NodeLogs())

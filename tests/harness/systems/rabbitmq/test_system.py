@@ -8,13 +8,13 @@ import pytest
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.system import patience_s
+from raftstorm.harness.system import traits
+from raftstorm.harness.systems.rabbitmq.system import SYSTEM, configuration, environment
 from raftstorm.harness.systems.raft import SYSTEM as RAFT
 from raftstorm.workloads.queue import WORKLOAD
 
 pytest.importorskip("pamqp")
 
-from raftstorm.harness.systems.rabbitmq.system import SYSTEM, configuration, environment
 
 CONTROL: Any = None
 NODES = [
@@ -44,4 +44,4 @@ def test_its_queues_are_judged_by_what_it_promises(system: str, judged_by: list[
 
 
 def test_its_servers_have_more_time_to_start() -> None:
-    assert (patience_s(RAFT, 10.0), patience_s(SYSTEM, 10.0)) == (10.0, 90.0)
+    assert (traits(RAFT).starts_within_s, traits(SYSTEM).starts_within_s) == (0.0, 90.0)
