@@ -110,7 +110,7 @@ def _simulate_and_judge(
     try:
         interrupted = _simulate(plan, folder, progress, shown)
     except NotKept as error:
-        from raftstorm.harness.exploring.trial import verdict_in_memory
+        from raftstorm.harness.execution.in_memory import verdict_in_memory
 
         folder.discard()
         early = error.simulated.interrupted

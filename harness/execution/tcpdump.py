@@ -41,7 +41,7 @@ class PacketCapture:
         self._nodes = nodes
         self._pids: dict[str, int] = {}
 
-    async def keep(self) -> None:
+    async def start(self) -> None:
         """Starts recording. Raises CannotRun if a node cannot."""
         await asyncio.gather(*(self._start(node) for node in self._nodes))
 

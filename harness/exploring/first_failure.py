@@ -12,7 +12,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.exploring.trial import CHECKER_LIMIT_S, judge_simulated, traces_of
+from raftstorm.harness.execution.in_memory import CHECKER_LIMIT_S, judge_simulated, traces_of
 from raftstorm.harness.run.checking.budgets import budgets
 from raftstorm.harness.run.checking.stored_run import simulation_result, workload_results
 from raftstorm.results.failure import Failure, failure

@@ -22,8 +22,9 @@ from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.batch.runner import Pool
 from raftstorm.harness.client import Invocation
+from raftstorm.harness.execution.in_memory import evidence_of, judge_simulated
 from raftstorm.harness.exploring.ddmin import ddmin
-from raftstorm.harness.exploring.trial import Outcome, Trial, evidence_of, first_findings, judge_simulated
+from raftstorm.harness.exploring.trial import Outcome, Trial, first_findings
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
 from raftstorm.harness.script import Script, ScriptedFault, script_from_history

@@ -14,7 +14,8 @@ import msgspec
 
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.exploring.trial import run_command, verdict_in_memory
+from raftstorm.harness.execution.in_memory import verdict_in_memory
+from raftstorm.harness.exploring.trial import run_command
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_result import RunResult, error_entry, verdict_entry
 from raftstorm.harness.run.checking.stored_run import check_run
