@@ -1,4 +1,8 @@
-"""What each released version stored, as a copy that a test may change."""
+"""Provides a disposable copy of what each release stored.
+
+version_0_1_0 comes from commit 485d4cf, and version_0_1_0_07b4c14 from a later release with the same version number.
+Each release adds a directory (see describe.py); existing directories never change.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +11,17 @@ from pathlib import Path
 
 import pytest
 
-VERSIONS = sorted(Path(__file__).parent.glob("version_*"))
+RELEASES = sorted(Path(__file__).parent.glob("version_*"))
 
 
-@pytest.fixture(params=VERSIONS, ids=lambda folder: folder.name)
+def releases_with(path: str) -> pytest.MarkDecorator:
+    """Restricts `stored` to the releases that had a feature, identified by a file that they stored."""
+    releases = [release for release in RELEASES if (release / path).exists()]
+    assert releases, path
+    return pytest.mark.parametrize("stored", releases, indirect=True, ids=lambda release: release.name)
+
+
+@pytest.fixture(params=RELEASES, ids=lambda release: release.name)
 def stored(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "stored"
     shutil.copytree(request.param, folder)

@@ -1,59 +1,151 @@
-"""What a released version offered to scripts, programs, plug-ins and TOML files is still there, with the same defaults.
+"""Everything that a release offered to scripts, programs, plug-ins and TOML files still exists.
 
-interface.json was written from that version's own commands, options, entry points and documented names.
+Each interface.json was recorded from that release's own code by describe.py.
 """
 
 from __future__ import annotations
 
+import inspect
 import json
 import subprocess
 import sys
+from collections.abc import Iterable, Mapping
 from importlib.metadata import entry_points
+from importlib.util import find_spec
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
 
-import click
 import msgspec
 import pytest
 
-from raftstorm.harness.cli.app import cli
 from raftstorm.harness.run.config.experiment import Experiment
+from tests.released import describe
+from tests.released.conftest import RELEASES
 
-INTERFACES = {path.parent.name: json.loads(path.read_text()) for path in Path(__file__).parent.glob("*/interface.json")}
-pytestmark = pytest.mark.parametrize("released", INTERFACES.values(), ids=INTERFACES)
-
-
-def offered(command: click.Command, name: str) -> dict[str, set[str]]:
-    """Command -> its options and arguments."""
-    found = {name: {word for each in command.params for word in (*each.opts, *each.secondary_opts)}}
-    for inner, each in getattr(command, "commands", {}).items():
-        found |= offered(each, f"{name} {inner}")
-    return found
+INTERFACES = {release: json.loads((release / "interface.json").read_text()) for release in RELEASES}
 
 
-def test_commands_and_their_options(released: dict[str, Any]) -> None:
-    context = click.Context(cli)
-    now: dict[str, set[str]] = {}
-    for name in cli.list_commands(context):
-        command = cli.get_command(context, name)
-        assert command is not None
-        now |= offered(command, name)
-    gone = {name: [*missing] for name, were in released["commands"].items() if (missing := set(were) - now[name])}
-    assert gone == {}
+def recorded(section: str) -> pytest.MarkDecorator:
+    """Runs a test for each release that recorded this section."""
+    cases = [pytest.param(path, each[section], id=path.name) for path, each in INTERFACES.items() if section in each]
+    assert cases, section
+    return pytest.mark.parametrize(("stored", "released"), cases, indirect=["stored"])
 
 
-def test_options_of_an_experiment(released: dict[str, Any]) -> None:
-    now = msgspec.json.decode(msgspec.json.encode(Experiment()))
-    assert {name: now.get(name, "gone") for name in released["experiment"]} == released["experiment"]
+def removed(released: Mapping[str, Iterable[str]], current: Mapping[str, Iterable[str]]) -> list[str]:
+    return [
+        f"{name}: {item}" for name, items in released.items() for item in items if item not in current.get(name, ())
+    ]
 
 
-def test_entry_points(released: dict[str, Any]) -> None:
-    for group, names in released["entry_points"].items():
-        assert set(names) <= {point.name for point in entry_points(group=group)}
+@recorded("commands")
+def test_commands_and_options(stored: Path, released: Any) -> None:
+    assert removed(released, describe.command_options()) == []
 
 
-def test_names_that_the_manual_used(released: dict[str, Any], tmp_path: Path) -> None:
-    """Outside the checkout, as users import them."""
-    program = "".join(f"from {module} import {', '.join(names)}\n" for module, names in released["python"].items())
-    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+@recorded("experiment")
+def test_experiment_defaults(stored: Path, released: Any) -> None:
+    current = msgspec.json.decode(msgspec.json.encode(Experiment()))
+    assert {name: current.get(name, "removed") for name in released} == released
+
+
+@recorded("entry_points")
+def test_entry_points(stored: Path, released: Any) -> None:
+    assert removed(released, {group: entry_points(group=group).names for group in released}) == []
+
+
+@pytest.mark.parametrize(
+    ("stored", "command", "fields"),
+    [
+        pytest.param(path, command, fields, id=f"{path.name}-{command[:20]}")
+        for path, interface in INTERFACES.items()
+        for command, fields in interface.get("json", {}).items()
+    ],
+    indirect=["stored"],
+)
+def test_json_fields(stored: Path, command: str, fields: list[str]) -> None:
+    assert set(fields) - describe.json_fields(command) == set()
+
+
+@recorded("routes")
+def test_routes(stored: Path, released: Any) -> None:
+    assert describe.route_types(list(released)) == released
+
+
+@recorded("control")
+def test_control_protocol(stored: Path, released: Any) -> None:
+    current = describe.control_fields()
+    assert removed(released, current) == []
+
+
+@recorded("python")
+def test_python_imports_outside_the_checkout(stored: Path, released: Any) -> None:
+    program = "".join(f"from {module} import {', '.join(names)}\n" for module, names in released.items())
+    process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
+
+
+def module_exists(name: str) -> bool:
+    try:
+        return find_spec(name) is not None
+    except ModuleNotFoundError:
+        return False
+
+
+@recorded("modules")
+def test_python_modules(stored: Path, released: Any) -> None:
+    assert [name for name in released if not module_exists(name)] == []
+
+
+def keyword_aliases(value: Any) -> Mapping[str, str]:
+    """Returns the earlier keywords that the compatibility layer's wrapper translates."""
+    function = value.__init__ if inspect.isclass(value) else value
+    while inspect.isroutine(function) and hasattr(function, "__code__"):
+        closure = inspect.getclosurevars(function).nonlocals
+        if "renamed" in closure:
+            return closure["renamed"]
+        function = closure.get("call")
+    return {}
+
+
+def incompatibility(name: str, signature: str) -> str | None:
+    """Explains why a use of `name` that worked with the released signature would fail now."""
+    module, _, path = name.partition(":")
+    owner, _, member = path.partition(".")
+    try:
+        value = resolve_name(f"{module}:{owner}")
+    except (ImportError, AttributeError):
+        return "removed"
+    if member:
+        if not hasattr(value, member):
+            return None if member in describe.members(value) else "removed"
+        value = getattr(value, member)
+    aliases = keyword_aliases(value)
+    old = {aliases.get(each.strip("*="), each.strip("*=")): each for each in signature.split()}
+    new = {each.strip("*="): each for each in describe.parameters(value)}
+    old_order, new_order = ([key for key, each in both.items() if each[0] != "*"] for both in (old, new))
+    old_required, new_required = ({key for key, each in both.items() if each[-1] != "="} for both in (old, new))
+    if old.keys() <= new.keys() and new_order[: len(old_order)] == old_order and new_required <= old_required:
+        return None
+    return f"({signature}) became ({' '.join(new.values())})"
+
+
+@recorded("api")
+def test_python_classes_members_and_keywords(stored: Path, released: Any) -> None:
+    problems = [f"{name}: {why}" for name, signature in released.items() if (why := incompatibility(name, signature))]
+    assert not problems, "\n".join(problems)
+
+
+@pytest.mark.parametrize(
+    ("name", "signature"),
+    [
+        ("raftstorm:absent", ""),
+        ("raftstorm.testing:Cluster.absent", ""),
+        ("raftstorm:read_run", "name= results= *absent="),
+        ("raftstorm:read_run", "results= name="),
+        ("raftstorm.testing:Cluster.sleep", "seconds="),
+    ],
+)
+def test_an_incompatible_change_is_detected(name: str, signature: str) -> None:
+    assert incompatibility(name, signature)

@@ -1,6 +1,6 @@
-"""Other versions write more members into files, or fewer: a run keeps its verdict, or one sentence says why not.
+"""With JSON fields added or removed, a stored run keeps its verdict, or one sentence explains why it cannot.
 
-A run of a format that is yet to come is refused, in one sentence that names the version that wrote it.
+A run in a newer format is refused with a message that names the version that wrote it.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from tests.command import command
 
 RESULTS = ("--results", "runs")
 NEW = {"of a later version": [{"a": None}]}
-HISTORY_HAS_PERHAPS = ("node", "error", "log_index", "min_index", "session", "evidence")
-"""What no checker of a register needs (docs/history-format.md)."""
-PROOF = {
+OPTIONAL_HISTORY_FIELDS = ("node", "error", "log_index", "min_index", "session", "evidence")
+"""History fields that the register checkers do not need."""
+REQUIRED_FIELDS = {
     "run_seconds": "has not come to its end",
     "simulation": "what the simulator saw",
     "options": "not hold the options",
 }
-"""Members of run.json without which nobody can say that a run is valid."""
+"""Fields of run.json that a valid verdict requires, and the message when each is missing."""
 
 
 def change(path: Path, how: Callable[[Any], object]) -> None:
-    """Every object of a file."""
+    """Applies `how` to every JSON object in a file."""
     lines = path.read_bytes().splitlines() if path.suffix == ".jsonl" else [path.read_bytes()]
     objects = [json.loads(line) for line in lines]
     for each in objects:
@@ -36,11 +36,11 @@ def change(path: Path, how: Callable[[Any], object]) -> None:
 
 
 def tables(value: Any) -> Iterator[dict[str, Any]]:
-    """The object and those in it, but for what a run's options are: an unknown one is refused."""
+    """Yields an object and its nested objects, except for options and for maps whose keys are data."""
     if isinstance(value, dict):
         yield value
         for name, inner in value.items():
-            if name not in ("options", "asked", "evidence", "value"):
+            if name not in ("options", "asked", "evidence", "value", "states"):
                 yield from tables(inner)
     elif isinstance(value, list):
         for inner in value:
@@ -52,14 +52,14 @@ def add(value: Any) -> None:
         table.update(NEW)
 
 
-def judged(capsys: pytest.CaptureFixture[str], name: str = "valid") -> tuple[int, str]:
-    """The exit code of `check`, and all that it said."""
+def check(capsys: pytest.CaptureFixture[str], name: str = "valid") -> tuple[int, str]:
+    """Returns the exit code and output of `check`."""
     capsys.readouterr()
     code = command("check", name, *RESULTS, "--json")
-    said = "".join(capsys.readouterr())
-    assert "raftstorm's own" not in said
-    assert "itself failed" not in said
-    return code, said
+    output = "".join(capsys.readouterr())
+    assert "raftstorm's own" not in output
+    assert "itself failed" not in output
+    return code, output
 
 
 @pytest.mark.parametrize(("name", "code"), [("valid", 0), ("invalid", 1), ("local", 0)])
@@ -73,58 +73,62 @@ def test_unknown_members_change_no_verdict(
     assert command("runs", *RESULTS, "--json") == 0
     rows = {row["run"]: row["verdict"] for row in json.loads(capsys.readouterr().out)}
     assert rows[name] == ("invalid" if code else "valid")
-    assert judged(capsys, name)[0] == code
-    for told in ("report", "schedule", "export"):
-        assert command(told, name, *RESULTS) == 0
+    assert check(capsys, name)[0] == code
+    for subcommand in ("report", "schedule", "export"):
+        assert command(subcommand, name, *RESULTS) == 0
 
 
 def test_a_run_json_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "valid" / "run.json"
-    whole = path.read_text()
-    for member in json.loads(whole):
+    original = path.read_text()
+    for member in json.loads(original):
         change(path, lambda run, member=member: run.pop(member))
-        code, said = judged(capsys)
-        assert (code, PROOF.get(member, "") in said) == (2 if member in PROOF else 0, True), member
-        path.write_text(whole)
+        code, output = check(capsys)
+        assert (code, REQUIRED_FIELDS.get(member, "") in output) == (2 if member in REQUIRED_FIELDS else 0, True), (
+            member
+        )
+        path.write_text(original)
 
 
 def test_a_simulation_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "invalid" / "run.json"
-    whole = path.read_text()
-    for member in json.loads(whole)["simulation"]:
+    original = path.read_text()
+    for member in json.loads(original)["simulation"]:
         change(path, lambda run, member=member: run["simulation"].pop(member))
-        assert judged(capsys, "invalid")[0] == (3 if member == "findings" else 1), member
-        path.write_text(whole)
+        assert check(capsys, "invalid")[0] == (3 if member == "findings" else 1), member
+        path.write_text(original)
 
 
 def test_a_history_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for name, code in (("valid", 0), ("invalid", 1)):
         change(
             stored / "runs" / name / "history.jsonl",
-            lambda event: [event.pop(member, None) for member in HISTORY_HAS_PERHAPS],
+            lambda event: [event.pop(member, None) for member in OPTIONAL_HISTORY_FIELDS],
         )
-        assert judged(capsys, name)[0] == code
+        # The recorded file sizes would mark the shorter history as truncated.
+        change(stored / "runs" / name / "run.json", lambda run: run.pop("evidence", None))
+        assert check(capsys, name)[0] == code
 
 
 def test_an_unknown_option_says_who_wrote_it(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "valid" / "run.json"
     change(path, lambda run: (run.update(version="7.8.9"), run["options"].update(moonlight=True)))
-    code, said = judged(capsys)
-    assert (code, said.count("\n")) == (3, 1)
-    assert "raftstorm 7.8.9" in said
-    assert "moonlight" in said
+    code, output = check(capsys)
+    assert (code, output.count("\n")) == (3, 1)
+    assert "raftstorm 7.8.9" in output
+    assert "moonlight" in output
 
 
 def content(folder: Path) -> dict[Path, bytes]:
-    """But for the index, which can be made anew from the rest."""
+    """Reads all files except the index, which is only a cache."""
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and ".index" not in path.parts}
 
 
 def test_a_run_of_a_newer_format(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     change(stored / "runs" / "valid" / "run.json", lambda run: run.update(format=1_000, version="7.8.9"))
     before = content(stored)
-    for told in ("check", "report", "schedule", "export", "shrink"):
-        assert command(told, "valid", *RESULTS) == 3
+    for subcommand in ("check", "report", "schedule", "export", "shrink"):
+        assert command(subcommand, "valid", *RESULTS) == 3
         out, err = capsys.readouterr()
         assert (out, err.count("\n")) == ("", 1)
         assert "valid was written by raftstorm 7.8.9" in err
@@ -135,7 +139,7 @@ def test_a_run_of_a_newer_format(stored: Path, capsys: pytest.CaptureFixture[str
 
 
 def test_a_schedule_of_a_newer_format(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Whoever wrote comments of their own above it."""
+    """The format line is found even below the user's own comments."""
     assert command("schedule", "valid", *RESULTS, "--out", "now.toml") == 0
     now = Path("now.toml").read_text()
     assert "format 1, written by raftstorm" in now

@@ -1,4 +1,4 @@
-"""Searches and hunts say their format: another version goes on with an older one, and refuses a newer one."""
+"""Searches and hunts record their format version: older formats resume, and newer ones are refused."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ HUNT = ("bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug
 
 
 def change_first(path: Path, **members: object) -> None:
-    """The first object of a file."""
+    """Updates the first JSON object in a file."""
     text = path.read_text()
     first, end = json.JSONDecoder().raw_decode(text)
     path.write_text(json.dumps(first | members) + text[end:])
 
 
-def test_a_hunt_of_another_version_goes_on(stored: Path) -> None:
+def test_a_hunt_of_another_version_resumes(stored: Path) -> None:
     change_first(stored / "hunt.jsonl", version="0.0.9", **{"of a later version": 1})
     assert command(*HUNT, "--store", "hunt.jsonl") == 0
 
 
 def test_a_hunt_keeps_the_workloads_that_it_had(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Where all are asked for: there may be more by now."""
+    """A hunt over all workloads does not pick up workloads that were added later."""
     change_first(stored / "hunt.jsonl", options=json.loads(first_line(stored))["options"] | {"workload": ["set"]})
     more = ["bugs", "hunt", "forget-term", "--runs-per-bug", "1", "--jobs", "1", "--store", "hunt.jsonl", "--json"]
     assert command(*more) in (0, 2)
@@ -50,6 +50,6 @@ def test_a_newer_format_is_refused(stored: Path, capsys: pytest.CaptureFixture[s
         assert "was written by raftstorm 7.8.9" in err
 
 
-def test_new_ones_say_their_format(stored: Path) -> None:
+def test_a_new_search_records_its_format(stored: Path) -> None:
     assert command("explore", "--runs", "1", "--jobs", "1", "--time-limit", "2", "--name", "new") in (0, 1)
     assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 1

@@ -1,7 +1,7 @@
-"""What was stored with a released version opens whole with this one.
+"""Data stored by a release opens completely with the current code.
 
-version_*/ was written by that version: runs (without report and messages), a node's data, a schedule, a search and
-a hunt. Its inventory is the example of that version's manual. A release adds a folder, and none is ever changed.
+To keep the fixtures small, reports and most message logs were removed. The inventory is the example from that release's
+manual.
 """
 
 from __future__ import annotations
@@ -14,15 +14,19 @@ import time
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
 from raftstorm.harness.control.keys import generate, private_text, public_text
+from raftstorm.results.comments import read_comments
 from tests.command import command
 from tests.harness.test_server_scripts import free_port
+from tests.released.conftest import releases_with
+from tests.released.describe import field_paths
 
 RUNS = {"valid": 0, "invalid": 1, "local": 0}
-"""Name -> the exit code of `check`."""
+"""Maps each stored run to the exit code of `check`."""
 
 
 def last_line(capsys: pytest.CaptureFixture[str]) -> Any:
@@ -30,22 +34,23 @@ def last_line(capsys: pytest.CaptureFixture[str]) -> Any:
 
 
 @pytest.mark.parametrize("name", RUNS)
-def test_a_run_gets_the_verdict_that_it_had(stored: Path, name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_run_keeps_its_verdict(stored: Path, name: str, capsys: pytest.CaptureFixture[str]) -> None:
     before = json.loads((stored / "runs" / name / "verdict.json").read_text())
+    before["phases"] = [phase for phase in before["phases"] if phase["name"] != "cluster down"]  # not in run.json
     assert command("check", name, "--results", "runs", "--json") == RUNS[name]
     now = last_line(capsys)
     assert {key: now[key] for key in ("verdict", "operations", "seed", "phases")} == {
         key: before[key] for key in ("verdict", "operations", "seed", "phases")
     }
-    judged = {row["checker"]: row["verdict"] for row in now["checkers"]}
-    assert {row["checker"]: row["verdict"] for row in before["checkers"]}.items() <= judged.items()
+    verdicts = {row["checker"]: row["verdict"] for row in now["checkers"]}
+    assert {row["checker"]: row["verdict"] for row in before["checkers"]}.items() <= verdicts.items()
 
 
 def test_runs_are_listed_shown_exported_and_written_as_schedules(
     stored: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert command("runs", "--results", "runs", "--json") == 0
-    assert {row["run"]: row["verdict"] for row in last_line(capsys)} == {
+    assert {row["run"]: row["verdict"] for row in last_line(capsys) if row["run"] in RUNS} == {
         "valid": "valid",
         "invalid": "invalid",
         "local": "valid",
@@ -58,15 +63,15 @@ def test_runs_are_listed_shown_exported_and_written_as_schedules(
 
 
 def test_a_schedule_is_played(stored: Path) -> None:
-    played = ["--schedule", "schedule.toml", "--workload", "register", "--nodes", "3", "--time-limit", "7"]
-    assert command("run", "--cluster", "sim", "--seed", "1", "--name", "again", *played) == 0
+    options = ["--schedule", "schedule.toml", "--workload", "register", "--nodes", "3", "--time-limit", "7"]
+    assert command("run", "--cluster", "sim", "--seed", "1", "--name", "again", *options) == 0
 
 
-def test_searches_and_hunts_go_on(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_searches_and_hunts_resume(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json") == 0
     capsys.readouterr()
-    hunted = ["bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1"]
-    assert command(*hunted, "--store", "hunt.jsonl", "--json") == 0
+    hunt = ["bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1"]
+    assert command(*hunt, "--store", "hunt.jsonl", "--json") == 0
     assert "forget-vote" in capsys.readouterr().out
 
 
@@ -81,8 +86,8 @@ def test_an_inventory_is_read(stored: Path, monkeypatch: pytest.MonkeyPatch) -> 
     assert [host.port for host in hosts] == [22, 22, 2222]
 
 
-def test_a_node_goes_on_from_its_data(stored: Path) -> None:
-    """From a snapshot and what came after it, for a client that speaks the protocol of that version."""
+def test_a_node_recovers_from_its_data(stored: Path) -> None:
+    """The node recovers from a snapshot and a log, and serves a client that speaks the released protocol."""
     client, peer = free_port(), free_port()
     config = {
         "node": "n1",
@@ -94,23 +99,23 @@ def test_a_node_goes_on_from_its_data(stored: Path) -> None:
     (stored / "node.json").write_text(json.dumps(config))
     node = subprocess.Popen([sys.executable, "-m", "node_image.runtime", "--config", "node.json"])
     try:
-        assert {key: asked(client, "read", key=key)["value"] for key in ("k1", "k2", "k3")} == {
+        assert {key: request(client, "read", key=key)["value"] for key in ("k1", "k2", "k3")} == {
             "k1": 29,
             "k2": "thirty",
             "k3": 27,
         }
         once = {"session": "c-12", "seq": 1}
-        first = asked(client, "cas", key="k1", expected=29, new=[30], **once)
+        first = request(client, "cas", key="k1", expected=29, new=[30], **once)
         assert first["matched"] is True
-        assert asked(client, "cas", key="k1", expected=29, new=[30], **once) == first
-        assert asked(client, "read", key="k1", mode="sequential", min_index=first["index"])["value"] == [30]
+        assert request(client, "cas", key="k1", expected=29, new=[30], **once) == first
+        assert request(client, "read", key="k1", mode="sequential", min_index=first["index"])["value"] == [30]
     finally:
         node.terminate()
         node.wait()
 
 
-def asked(port: int, op: str, **fields: Any) -> Any:
-    """The answer, asked for again until there is a leader."""
+def request(port: int, op: str, **fields: Any) -> Any:
+    """Sends a request, retrying until the node is the leader."""
     deadline = time.monotonic() + 30
     while True:
         try:
@@ -122,11 +127,46 @@ def asked(port: int, op: str, **fields: Any) -> Any:
                 assert (hello["hello"], hello["version"]) == ("raftstorm", 1)
                 lines.write(json.dumps({"id": 7, "op": op, **fields}) + "\n")
                 lines.flush()
-                answer = json.loads(lines.readline())
+                response = json.loads(lines.readline())
         except OSError as error:
-            answer = {"ok": False, "error": str(error)}
-        if answer["ok"]:
-            assert answer["id"] == 7
-            return answer
-        assert time.monotonic() < deadline, answer
+            response = {"ok": False, "error": str(error)}
+        if response["ok"]:
+            assert response["id"] == 7
+            return response
+        assert time.monotonic() < deadline, response
         time.sleep(0.1)
+
+
+@releases_with("runs/invalid/comments.jsonl")
+def test_comments_are_read_and_searched(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    run = stored / "runs" / "invalid"
+    lines = (run / "comments.jsonl").read_bytes().splitlines()
+    assert msgspec.to_builtins(read_comments(run)) == [json.loads(line) for line in lines]
+    assert command("runs", "on-call", "--results", "runs", "--json") == 0
+    assert [row["run"] for row in last_line(capsys)] == ["invalid"]
+
+
+@releases_with("runs/live")
+def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
+    assert command("check", "live", "--results", "runs") == 0
+    reopen = [sys.executable, "-m", "raftstorm", "live", "live", "--results", "runs", "--name", "reopened"]
+    process = subprocess.run(reopen, input="stop\n", capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
+    before, after = (
+        [
+            (event["time"], event["process"], event["type"], event["f"])
+            for event in map(json.loads, (stored / "runs" / name / "history.jsonl").read_bytes().splitlines())
+        ]
+        for name in ("live", "reopened")
+    )
+    assert after == before
+
+
+@releases_with("nights")
+def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
+    assert command("nightly", "night.toml", "--results", "nights") == 1
+    summary = json.loads(Path("nights/latest/night.json").read_text())
+    assert {failure["word"] for failure in summary["found"]} == {"KNOWN"}
+    assert summary["missing"] == []
+    released = json.loads(min(Path("nights").glob("2*/night.json")).read_text())
+    assert field_paths(released) <= field_paths(summary)

@@ -1,0 +1,62 @@
+"""The plug-ins and pytest examples from a release's manual still run unchanged."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.released.conftest import releases_with
+
+ENTRY_POINTS = """
+[raftstorm.workloads]
+my-counters = workload_plug_in:WORKLOAD
+[raftstorm.checkers]
+quick-reads = checker_plug_in:CHECKER
+[raftstorm.faults]
+one-processor = fault_plug_in:FAULT
+[raftstorm.systems]
+pysyncobj = system_plug_in:SYSTEM
+"""
+
+
+def run_with_plug_ins(options: str) -> dict[str, Any]:
+    """Returns each checker's verdict. `python -m` finds the plug-ins in the current directory."""
+    metadata = Path("examples-1.dist-info")
+    metadata.mkdir()
+    (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: examples\nVersion: 1\n")
+    (metadata / "entry_points.txt").write_text(ENTRY_POINTS)
+    command = f"-m raftstorm run --json --nodes 3 --seed 1 --rate 40 --time-limit 4 {options}"
+    process = subprocess.run([sys.executable, *command.split()], capture_output=True, text=True, check=False)
+    assert process.returncode in (0, 2), process.stderr  # a busy machine may complete too few operations
+    return {row["checker"]: row["verdict"] for row in json.loads(process.stdout.splitlines()[-1])["checkers"]}
+
+
+@releases_with("workload_plug_in.py")
+def test_workload_and_checker(stored: Path) -> None:
+    verdicts = run_with_plug_ins("--cluster sim --nemesis none --workload my-counters --checker quick-reads")
+    assert verdicts["quick-reads"] == "valid"
+    assert {verdict for name, verdict in verdicts.items() if name.startswith("my-counters")} == {"valid"}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+@releases_with("server.py")
+def test_system_and_fault(stored: Path) -> None:
+    verdicts = run_with_plug_ins(
+        "--cluster local --system pysyncobj --workload register --nemesis one-processor --nemesis-interval 1"
+    )
+    assert verdicts["register: linearizable"] == "valid"
+    events = map(json.loads, Path("results/runs/latest/history.jsonl").read_text().splitlines())
+    assert any(event["type"] == "ok" and "one-processor" in event["f"] for event in events)
+
+
+@releases_with("pytest_examples.py")
+def test_pytest_fixture(stored: Path) -> None:
+    Path("pytest.ini").write_text("[pytest]\nraftstorm =\n  cluster=sim\n  nodes=3\n  seed=1\n")
+    command = [sys.executable, "-m", "pytest", "pytest_examples.py"]
+    process = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "2 passed" in process.stdout, process.stdout

@@ -1,0 +1,85 @@
+"""PySyncObj as a system under test: how it is installed, started and spoken to.
+
+server.py, which runs on the nodes, keeps registers in a PySyncObj object and speaks lines of JSON on the client port.
+It and PySyncObj itself are Python alone, so they are brought to the nodes as files, wherever these are.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from raftstorm.harness.base_system import BaseSystem
+from raftstorm.harness.cluster import Node
+from raftstorm.harness.line_session import LineSession
+from raftstorm.harness.shell.server import start_server
+from raftstorm.harness.system import Answer, Definite, Indefinite, Status
+from raftstorm.harness.world import World
+
+DEFINITE = {"QUEUE_FULL", "MISSING_LEADER", "NOT_LEADER", "DISCARDED", "REQUEST_DENIED"}
+"""What PySyncObj says of a command that is in no log, or was overwritten there. LEADER_CHANGED and UNKNOWN_OUTCOME say
+that nobody knows."""
+
+
+class Session(LineSession):
+    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+        """Linearizable reads go through the log; stale ones are what the node holds."""
+        return Answer(value=await self.ask("read" if mode == "linearizable" else "look", key))
+
+    async def write(self, key: str, value: Any) -> Answer:
+        await self.ask("write", key, value)
+        return Answer(value=value)
+
+    async def cas(self, key: str, expected: Any, new: Any) -> Answer:
+        matched, seen = await self.ask("cas", key, expected, new)
+        return Answer(value=seen, matched=matched)
+
+    async def ask(self, *request: Any) -> Any:
+        """The result. Raises Definite, Indefinite."""
+        answer = await self.exchange(json.dumps(request).encode(), json.loads)
+        if "error" in answer:
+            raise (Definite if answer["error"] in DEFINITE else Indefinite)(answer["error"].lower().replace("_", "-"))
+        return answer["result"]
+
+
+class PySyncObjSystem(BaseSystem):
+    name = "pysyncobj"
+    read_modes = ("linearizable", "stale")
+
+    async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
+        for node in nodes:
+            others = [other.peer_address for other in nodes if other is not node]
+            peers = json.dumps({"self": node.peer_address, "others": others}).encode()
+            await self.bring(node, {**shipped(), "peers.json": peers})
+
+    async def start(self, node: Node) -> int:
+        layout = node.layout
+        listens = [layout.listen, str(layout.client_port), str(layout.peer_port)]
+        return await start_server(node, [layout.python, "server.py", layout.data, *listens])
+
+    def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
+        return Session(world, node, timeout_s=timeout_s, session=session)
+
+    async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
+        session = self.connect(world, node, timeout_s=timeout_s, session="")
+        try:
+            return Status(id=node.name, **await session.ask("status", ""))
+        except (Definite, Indefinite):
+            return None
+        finally:
+            session.close()
+
+
+def shipped() -> dict[str, bytes]:
+    """The installed PySyncObj and the server, by path below the folder of code."""
+    spec = find_spec("pysyncobj")
+    folder = Path(spec.origin).parent if spec is not None and spec.origin else Path()
+    library = {f"pysyncobj/{path.name}": path.read_bytes() for path in folder.glob("*.py")}
+    assert library, "PySyncObj is a dependency of this package"
+    return {**library, "server.py": (Path(__file__).parent / "server.py").read_bytes()}
+
+
+SYSTEM = PySyncObjSystem()
