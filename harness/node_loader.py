@@ -1,8 +1,8 @@
-"""`--node-source` in the simulator, where the node runs in our own process.
+"""Loads a modified copy of the bundled node (`--node-source`) into this process for the simulator.
 
-The simulator imports the node as `raftstorm.node_image`, and holds on to what it has imported. So while a changed node
-is simulated its folder has that name, and the simulator's modules are imported anew. It also is `node_image`, by which
-it may import itself: on nodes it has no other name.
+The simulator imports the node as `raftstorm.node_image` and keeps references to it. So the copy takes over that name
+and the simulator is imported again, which is why this module lives outside the simulator's package. The copy is also
+importable as `node_image`, its only name on real nodes.
 """
 
 from __future__ import annotations
@@ -32,26 +32,29 @@ ROOTS: Final = (NODE, DEPLOYED_NAME, SIMULATOR)
 
 @contextmanager
 def use_node_source(experiment: Experiment) -> Iterator[None]:
-    """While it lasts, the simulator has the experiment's node, as its folder is now, and has to be imported within.
-    Nothing changes for an experiment without a changed node, or elsewhere. Raises BadInput where the folder lacks what
-    the simulator needs."""
+    """Substitutes the experiment's node for the bundled one. Import the simulator inside the block.
+
+    Does nothing unless the run is simulated and has `--node-source`. Raises BadInput if the node cannot be imported.
+    """
     if experiment.node_source is None or experiment.cluster != "sim":
         yield
         return
-    before = _take_out()
+    before = _unload_modules()
     try:
         load_node_source(experiment.node_source)
         yield
     finally:
-        _take_out()
+        _unload_modules()
         sys.meta_path[:] = [finder for finder in sys.meta_path if not isinstance(finder, _Finder)]
         sys.modules.update(before)
-        _attach()
+        _rebind_packages()
 
 
 def check(experiment: Experiment) -> None:
-    """Simulates a quiet second: what the simulator asks of nodes, and a changed one lacks, is missed there. A node that
-    merely fails is not refused: that is for the run to tell. Raises BadInput."""
+    """Simulates one fault-free second and raises BadInput if the node lacks an interface that the simulator needs.
+
+    A node that merely misbehaves is accepted: finding that is the job of the run.
+    """
     with use_node_source(experiment):
         if (source := active_node_source()) is None:
             return
@@ -68,10 +71,10 @@ def check(experiment: Experiment) -> None:
 
 
 def load_node_source(source: str) -> None:
-    """For the rest of this process. Raises BadInput."""
+    """Substitutes the node in `source` for the rest of this process. Raises BadInput."""
     folder = Path(source).resolve()
     node_files(folder)
-    _take_out()
+    _unload_modules()
     sys.meta_path.insert(0, _Finder(folder))
     try:
         for module in ("record", "coverage"):
@@ -81,13 +84,13 @@ def load_node_source(source: str) -> None:
 
 
 def active_node_source() -> str | None:
-    """The folder of the changed node that this process simulates."""
+    """Returns the directory of the substituted node, or None if the bundled one is in use."""
     return next((str(finder.folder) for finder in sys.meta_path if isinstance(finder, _Finder)), None)
 
 
 def _refuse(source: str, error: BaseException) -> NoReturn:
-    what = str(error).splitlines()[0] if isinstance(error, ImportError) else f"{type(error).__name__}: {error}"
-    raise BadInput(f"The node in {source} cannot be simulated: {what.split(' (/')[0]}.") from error
+    reason = str(error).splitlines()[0] if isinstance(error, ImportError) else f"{type(error).__name__}: {error}"
+    raise BadInput(f"The node in {source} cannot be simulated: {reason.split(' (/')[0]}.") from error
 
 
 class _Finder:
@@ -102,30 +105,29 @@ class _Finder:
         if name == NODE:
             return self._package()
         if _within(name, NODE) and path:
-            return FileFinder(path[0], (_Uncompiled, SOURCE_SUFFIXES)).find_spec(name)
+            return FileFinder(path[0], (_SourceOnlyLoader, SOURCE_SUFFIXES)).find_spec(name)
         return None
 
     def _package(self) -> ModuleSpec | None:
         start, folders = self.folder / "__init__.py", [str(self.folder)]
         if start.is_file():
-            loader = _Uncompiled(NODE, str(start))
+            loader = _SourceOnlyLoader(NODE, str(start))
             return spec_from_file_location(NODE, start, loader=loader, submodule_search_locations=folders)
         spec = ModuleSpec(NODE, None, is_package=True)
         spec.submodule_search_locations = folders
         return spec
 
 
-class _Uncompiled(SourceFileLoader):
-    """Neither reads nor leaves compiled files: they tell two versions apart by the second, and the folder is not
-    ours."""
+class _SourceOnlyLoader(SourceFileLoader):
+    """A loader that bypasses .pyc files: their timestamps only resolve seconds, and the directory is the user's."""
 
     def get_code(self, fullname: str) -> CodeType:
-        return _compiled(self.get_data(self.path), self.path)
+        return _compile(self.get_data(self.path), self.path)
 
 
 @lru_cache(maxsize=500)
-def _compiled(source: bytes, path: str) -> CodeType:
-    """A node is brought in several times: to be checked, to run, and in turn with another version."""
+def _compile(source: bytes, path: str) -> CodeType:
+    """Caches compiled code, because a node is loaded repeatedly: to validate it, to run it and to compare versions."""
     return compile(source, path, "exec", dont_inherit=True)
 
 
@@ -133,14 +135,14 @@ def _within(name: str, root: str) -> bool:
     return f"{name}.".startswith(f"{root}.")
 
 
-def _take_out() -> dict[str, ModuleType]:
-    """Forgets the node and the simulator, under whichever names they were imported."""
-    ours = {id(module) for name, module in sys.modules.items() if any(_within(name, root) for root in ROOTS)}
-    return {name: sys.modules.pop(name) for name, module in [*sys.modules.items()] if id(module) in ours}
+def _unload_modules() -> dict[str, ModuleType]:
+    """Removes the node and the simulator from `sys.modules`, under every alias, and returns them."""
+    module_ids = {id(module) for name, module in sys.modules.items() if any(_within(name, root) for root in ROOTS)}
+    return {name: sys.modules.pop(name) for name, module in [*sys.modules.items()] if id(module) in module_ids}
 
 
-def _attach() -> None:
-    """Packages hold their modules as attributes too."""
+def _rebind_packages() -> None:
+    """Updates the parent packages' attributes to match `sys.modules`."""
     for name in (NODE, SIMULATOR):
         package, _, module = name.rpartition(".")
         if name in sys.modules:

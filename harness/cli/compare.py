@@ -1,4 +1,4 @@
-"""`raftstorm compare`: two runs beside each other."""
+"""`raftstorm compare`: shows the differences between two runs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ from raftstorm.results.store import find
 
 NARROWEST: Final = 16
 GAP: Final = 2
-"""Between columns."""
 MOST_ROWS: Final = 25
 MARKS: Final = {Tone.WORSE: "worse", Tone.BETTER: "better"}
 
@@ -32,9 +31,9 @@ MARKS: Final = {Tone.WORSE: "worse", Tone.BETTER: "better"}
 @json_option
 @debug_option
 def compare(one: str, other: str, results: Path, as_json: bool, debug: bool) -> None:
-    """Show two runs beside each other: verdicts, options, versions, latency, and how soon they recovered.
+    """Compare two runs side by side: verdicts, options, versions, latency and recovery.
 
-    What both have in common is left out. Figures that differ by a quarter or more are marked.
+    Identical values are omitted. Figures that differ by 25 % or more are marked.
     """
     sides = [read_side(find(results, run)) for run in (one, other)]
     parts = compared(*sides)
@@ -62,12 +61,12 @@ def _change(row: Row) -> str:
 
 
 def _widths(rows: Sequence[Sequence[str]], columns: int) -> list[int]:
-    """What one run leaves of its half is the other's."""
+    """Splits the width evenly between the runs; either may use space that the other does not need."""
     what, one, other, *change = (max(map(len, column)) for column in zip(*rows, strict=True))
     what = min(what, max(columns // 3, NARROWEST))
-    room = max(columns - what - sum(change) - GAP * (len(rows[0]) - 1), 2 * NARROWEST)
-    half = room // 2
-    return [what, min(one, max(half, room - other)), min(other, max(half, room - one)), *change]
+    available = max(columns - what - sum(change) - GAP * (len(rows[0]) - 1), 2 * NARROWEST)
+    half = available // 2
+    return [what, min(one, max(half, available - other)), min(other, max(half, available - one)), *change]
 
 
 def _wrapped(row: Sequence[str], widths: Sequence[int]) -> list[str]:

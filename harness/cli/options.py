@@ -33,7 +33,7 @@ def results_option(command: Command) -> Command:
         type=click.Path(path_type=Path),
         default=DEFAULT_ROOT,
         show_default=True,
-        help="The folder that holds the run folders.",
+        help="The directory in which runs are stored.",
     )(command)
 
 
@@ -47,7 +47,7 @@ def checker_option(command: Command) -> Command:
 
 
 def _names(context: click.Context, parameter: click.Parameter, given: tuple[str, ...]) -> list[str] | None:
-    """None if the option is not given, as for all others."""
+    """Splits comma-separated names. Returns None if the option was not given."""
     return [name.strip() for part in given for name in part.split(",") if name.strip()] or None
 
 
@@ -66,12 +66,12 @@ SEARCH: Final = (
     ),
     ("read-mode", str, "linearizable, lease, sequential or stale.  [default: each workload's own]"),
     ("nodes", int, "Number of nodes.  [default: 5]"),
-    ("concurrency", str, "Client processes for each workload; 3n means three per node.  [default: 2n, or drawn]"),
+    ("concurrency", str, "Client processes for each workload; 3n means three per node.  [default: 2n, or random]"),
     ("rate", float, "Operations per second, in total.  [default: 60]"),
     ("keys", int, "Keys that each workload uses at a time.  [default: 5]"),
     ("ops-per-key", int, "Operations on a key before a new one replaces it.  [default: 300]"),
     ("time-limit", float, "Length of each run's main phase in virtual seconds.  [default: 20]"),
-    ("call-timeout", float, "How long a client waits for an answer, in virtual seconds.  [default: 3]"),
+    ("call-timeout", float, "How long a client waits for a response, in virtual seconds.  [default: 3]"),
     ("bug", str, "Start the nodes with a deliberate bug."),
     ("node-source", str, "Run the node from this folder instead of the bundled one."),
 )
@@ -82,5 +82,7 @@ def search_options(command: Command) -> Command:
     for name, kind, text in reversed(SEARCH):
         command = click.option(f"--{name}", type=kind, help=text)(command)
     return click.option(
-        "--swarm/--no-swarm", default=None, help="Draw at random which faults a run may have.  [default: with all]"
+        "--swarm/--no-swarm",
+        default=None,
+        help="Give each run a random subset of faults.  [default: on with all kinds]",
     )(command)

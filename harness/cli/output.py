@@ -1,4 +1,4 @@
-"""The output of commands, on any terminal."""
+"""Prints command output safely on any terminal."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from raftstorm.results.text import for_terminal, to_json
 
 
 def echo(text: str, *, err: bool = False) -> None:
-    """Text for people. Control characters in names, values or output of nodes do not reach the terminal."""
+    """Prints text, escaping any control characters that came from names, values or node output."""
     stream = sys.stderr if err else sys.stdout
     click.echo(for_terminal(text, getattr(stream, "encoding", None)), err=err)
 
 
 def echo_json(value: Any) -> None:
-    """The last line of stdout, for programs."""
+    """Prints a value as one line of JSON on stdout."""
     click.echo(to_json(value))

@@ -25,39 +25,37 @@ COLUMNS: Final = ("run", "created", "verdict", "workload", "bug", "seed", "opera
 def _date(context: click.Context, parameter: click.Parameter, given: str | None) -> str | None:
     if given is None or _DATE.fullmatch(given):
         return given
-    raise click.BadParameter(f"{given!r} is no date as in 2026-12, 2026-12-24 or 2026-12-24T18.")
+    raise click.BadParameter(f"{given!r} is not a date like 2026-12, 2026-12-24 or 2026-12-24T18.")
 
 
 @click.command()
 @click.argument("text", nargs=-1)
 @click.option("--system", help="Only runs of this system.")
 @click.option("--workload", help="Only runs with this workload.")
-@click.option("--cluster", "place", help="Only runs there: docker, local, ssh or sim.")
+@click.option("--cluster", "place", help="Only runs on this backend: docker, local, ssh or sim.")
 @click.option(
     "--verdict", type=click.Choice([verdict.value for verdict in Verdict]), help="Only runs with this verdict."
 )
-@click.option("--rule", help="Only runs that broke this rule, or with this kind of contradiction, as in stale-read.")
-@click.option("--commit", help="Only runs of this commit; its first letters are enough.")
+@click.option("--rule", help="Only runs that violated this invariant or have this anomaly, such as stale-read.")
+@click.option("--commit", help="Only runs of this commit; a prefix is enough.")
 @click.option("--seed", type=int, help="Only runs with this seed.")
 @click.option(
     "--since",
     metavar="DATE",
     callback=_date,
-    help="Only runs since then: 2026-12, 2026-12-24 or 2026-12-24T18, in UTC.",
+    help="Only runs since this date: 2026-12, 2026-12-24 or 2026-12-24T18, in UTC.",
 )
-@click.option(
-    "--until", metavar="DATE", callback=_date, help="Only runs until then; all of that month, day or hour counts."
-)
+@click.option("--until", metavar="DATE", callback=_date, help="Only runs up to and including this month, day or hour.")
 @results_option
 @json_option
 @debug_option
 def runs(text: tuple[str, ...], results: Path, as_json: bool, debug: bool, **filters: Any) -> None:
-    """List the stored runs, newest last.
+    """List stored runs, newest last.
 
-    With words behind it, only those runs that have all of them in a contradiction, their name or a comment.
+    With TEXT, list only runs that contain all of its words in an anomaly, their name or a comment.
     """
     wanted = Filters(text=" ".join(f'"{words}"' if " " in words else words for words in text), **filters)
-    rows = [describe(entry) for entry in _found(results, wanted)]
+    rows = [describe(entry) for entry in _find_runs(results, wanted)]
     if as_json:
         echo_json(rows)
     elif rows:
@@ -65,17 +63,17 @@ def runs(text: tuple[str, ...], results: Path, as_json: bool, debug: bool, **fil
     elif wanted == Filters():
         echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
     else:
-        echo(f"No run in {results} fits.")
+        echo(f"No run in {results} matches.")
 
 
-def _found(results: Path, filters: Filters) -> list[Entry]:
+def _find_runs(results: Path, filters: Filters) -> list[Entry]:
     try:
-        return _asked(Index(results), filters)
+        return _query(Index(results), filters)
     except StoreError:
-        return _asked(Index(results, kept=False), filters)
+        return _query(Index(results, kept=False), filters)
 
 
-def _asked(index: Index, filters: Filters) -> list[Entry]:
+def _query(index: Index, filters: Filters) -> list[Entry]:
     with index:
         index.update()
         return index.runs(filters)

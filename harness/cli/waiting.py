@@ -1,4 +1,4 @@
-"""Progress in one line on stderr: how long it has taken, and how many keys are judged."""
+"""A one-line progress indicator on stderr, with the elapsed time and the number of keys checked."""
 
 from __future__ import annotations
 
@@ -14,30 +14,30 @@ from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
 ON_TERMINAL_S: Final = (1.0, 0.2)
 """Seconds until the line appears, and between updates."""
 ELSEWHERE_S: Final = (60.0, 60.0)
-"""The same where every update is another line of a log."""
+"""The delay and interval when stderr is not a terminal, so that every update adds a line."""
 
 
 @contextmanager
-def waiting(what: str, stream: TextIO | None = None) -> Iterator[None]:
-    """Shows progress while something is done that may take long."""
+def waiting(label: str, stream: TextIO | None = None) -> Iterator[None]:
+    """Shows the status line while the block runs."""
     stream = stream or sys.stderr
     ended = threading.Event()
-    teller = threading.Thread(target=_tell, args=(what, stream, ended), daemon=True)
-    teller.start()
+    thread = threading.Thread(target=_update, args=(label, stream, ended), daemon=True)
+    thread.start()
     try:
         yield
     finally:
         ended.set()
-        teller.join()
+        thread.join()
 
 
-def _tell(what: str, stream: TextIO, ended: threading.Event) -> None:
+def _update(label: str, stream: TextIO, ended: threading.Event) -> None:
     began, on_terminal = time.monotonic(), stream.isatty()
     first_s, every_s = ON_TERMINAL_S if on_terminal else ELSEWHERE_S
     if ended.wait(first_s):
         return
     while True:
-        line = ", ".join(filter(None, [f"{what}: {time.monotonic() - began:.0f} s", KEY_PROGRESS.words()]))
+        line = ", ".join(filter(None, [f"{label}: {time.monotonic() - began:.0f} s", KEY_PROGRESS.words()]))
         print(f"\r{line}\x1b[K" if on_terminal else line, end="" if on_terminal else "\n", file=stream, flush=True)
         if ended.wait(every_s):
             break

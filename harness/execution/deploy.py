@@ -1,7 +1,7 @@
-"""The place of a run: a cluster that is up, with the system installed and started on every node.
+"""Starts a cluster on a real backend, and installs and starts the system on every node.
 
-Bringing it up takes what a dead harness left behind out of the way first, and builds the node image where the
-project's own is missing. Whatever goes wrong, what was brought up is taken down again, unless it is to be kept.
+It first removes the leftovers of killed runs and builds the node image if necessary. The cluster is always torn down
+afterwards, unless `--keep` is given.
 """
 
 from __future__ import annotations
@@ -34,42 +34,44 @@ Phase = Callable[[str], AbstractContextManager[None]]
 
 @dataclass(frozen=True)
 class Deployment:
-    """What it takes to bring up a place. `name`: the run's."""
+    """The plan and name of the run to deploy, and where to report progress."""
 
     plan: Plan
     name: str
-    shown: Display
+    display: Display
     progress: Progress
     phase: Phase
 
 
 @asynccontextmanager
-async def deploy_cluster(opening: Deployment, system: System) -> AsyncIterator[Cluster]:
-    """Up on entry, down on exit. Raises BadInput, CannotRun."""
-    experiment = opening.plan.experiment
-    cluster = await _MAKERS[experiment.cluster](opening)
+async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
+    """Starts the cluster on entry and tears it down on exit. Raises BadInput or CannotRun."""
+    experiment = deployment.plan.experiment
+    cluster = await _FACTORIES[experiment.cluster](deployment)
     try:
-        with opening.phase("cluster up"):
+        with deployment.phase("cluster up"):
             await cluster.up()
-            if opening.plan.server is not None:
-                await server_binary.upload(opening.plan.server, cluster.nodes, system)
+            if deployment.plan.server is not None:
+                await server_binary.upload(deployment.plan.server, cluster.nodes, system)
             await system.install(cluster.nodes, experiment.system_options)
             await asyncio.gather(*(system.start(node) for node in cluster.nodes))
         yield cluster
     finally:
         if experiment.keep and cluster.nodes:
             cluster.leave()
-            _say_kept(cluster, opening.shown)
+            _report_kept(cluster, deployment.display)
         else:
-            with opening.phase("cluster down"):
+            with deployment.phase("cluster down"):
                 await cluster.down()
 
 
-def choose_backend(asked: str, *, image: str | None = None) -> tuple[str, str]:
-    """Where a run's nodes are to be, and a sentence about it where there is something to say: `auto` is Docker where an
-    engine answers, or where a node image was asked for, and otherwise this machine's processes."""
-    if asked != AUTO or image is not None:
-        return "docker" if asked == AUTO else asked, ""
+def choose_backend(requested: str, *, image: str | None = None) -> tuple[str, str]:
+    """Resolves `--cluster auto`, and returns the backend and a notice for the user, which may be empty.
+
+    `auto` means Docker if an engine responds or an image was requested, and local processes otherwise.
+    """
+    if requested != AUTO or image is not None:
+        return "docker" if requested == AUTO else requested, ""
     from raftstorm.harness.cluster.docker.engine import connect
 
     try:
@@ -79,77 +81,77 @@ def choose_backend(asked: str, *, image: str | None = None) -> tuple[str, str]:
     return "docker", ""
 
 
-# Each place brings libraries that the others have no use for, and importing them takes as long as an election.
+# Backends are imported lazily: their libraries are slow to import, and a run needs only one of them.
 
 
-async def _containers(opening: Deployment) -> Cluster:
+async def _containers(deployment: Deployment) -> Cluster:
     from raftstorm.harness.cluster.docker.cluster import DockerCluster
 
-    experiment = opening.plan.experiment
-    with opening.phase("node image"):
-        image = await _image_in_time(experiment, opening.shown, opening.progress)
-    left_out = skipped_faults(experiment)
-    if left_out:
-        opening.shown.say(f"without {' and '.join(left_out)} faults: {fuse.MISSING}")
+    experiment = deployment.plan.experiment
+    with deployment.phase("node image"):
+        image = await _prepare_image(experiment, deployment.display, deployment.progress)
+    skipped = skipped_faults(experiment)
+    if skipped:
+        deployment.display.say(f"without {' and '.join(skipped)} faults: {fuse.MISSING}")
     return DockerCluster(
-        opening.name,
-        opening.plan.node_names,
+        deployment.name,
+        deployment.plan.node_names,
         image=image,
         keep=experiment.keep,
         frail_disks=experiment.faulty_disks,
-        clock_rates=opening.plan.clock_rates,
+        clock_rates=deployment.plan.clock_rates,
     )
 
 
-async def _hosts(opening: Deployment) -> Cluster:
+async def _hosts(deployment: Deployment) -> Cluster:
     from raftstorm.harness.cluster.hosts.cluster import HostsCluster
 
-    experiment = opening.plan.experiment
-    hosts = opening.plan.inventory
+    experiment = deployment.plan.experiment
+    hosts = deployment.plan.inventory
     assert hosts is not None, "an experiment on hosts has an inventory"
     return HostsCluster(
-        opening.name,
+        deployment.name,
         hosts,
         needs={plugins.load("fault", kind).needs for kind in experiment.nemesis},
-        demands=_demands(experiment) | (tcpdump.PREREQUISITES if experiment.tcpdump else {}),
-        say=opening.shown.say,
+        demands=_prerequisites(experiment) | (tcpdump.PREREQUISITES if experiment.tcpdump else {}),
+        say=deployment.display.say,
         keep=experiment.keep,
-        clock_rates=opening.plan.clock_rates,
+        clock_rates=deployment.plan.clock_rates,
     )
 
 
-async def _processes(opening: Deployment) -> Cluster:
+async def _processes(deployment: Deployment) -> Cluster:
     from raftstorm.harness.cluster.local import folders
     from raftstorm.harness.cluster.local.cluster import LocalCluster
 
-    _say_removed(await asyncio.to_thread(lambda: folders.remove_all(folders.crashed())), opening.shown)
-    experiment = opening.plan.experiment
+    _report_removed(await asyncio.to_thread(lambda: folders.remove_all(folders.crashed())), deployment.display)
+    experiment = deployment.plan.experiment
     return LocalCluster(
-        opening.name,
-        opening.plan.node_names,
-        demands=_demands(experiment),
+        deployment.name,
+        deployment.plan.node_names,
+        demands=_prerequisites(experiment),
         keep=experiment.keep,
         frail_disks=experiment.faulty_disks,
-        clock_rates=opening.plan.clock_rates,
+        clock_rates=deployment.plan.clock_rates,
     )
 
 
-def _demands(experiment: Experiment) -> dict[str, str]:
+def _prerequisites(experiment: Experiment) -> dict[str, str]:
     system = plugins.load("system", experiment.system)
     demands = system.demands() if isinstance(system, Demanding) else {}
     return dict(server_binary.remaining_prerequisites(system, demands, own_server=experiment.server is not None))
 
 
-_MAKERS: Final[Mapping[str, Callable[[Deployment], Awaitable[Cluster]]]] = {
+_FACTORIES: Final[Mapping[str, Callable[[Deployment], Awaitable[Cluster]]]] = {
     "docker": _containers,
     "local": _processes,
     "ssh": _hosts,
 }
-"""By the name of the place. What a maker gives back is not up yet."""
+"""Cluster factories by backend name. They do not start the cluster."""
 
 
-async def _image_in_time(experiment: Experiment, shown: Display, progress: Progress) -> str:
-    """A cancelled build ends at its next word: the thread that it runs in would keep the process until it is done."""
+async def _prepare_image(experiment: Experiment, display: Display, progress: Progress) -> str:
+    """Prepares the image in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
     cancelled = Event()
 
     def note(detail: str) -> None:
@@ -158,13 +160,13 @@ async def _image_in_time(experiment: Experiment, shown: Display, progress: Progr
         progress.note(detail)
 
     try:
-        return await asyncio.to_thread(_image, experiment, shown, note)
+        return await asyncio.to_thread(_image, experiment, display, note)
     except asyncio.CancelledError:
         cancelled.set()
         raise
 
 
-def _image(experiment: Experiment, shown: Display, note: Callable[[str], None]) -> str:
+def _image(experiment: Experiment, display: Display, note: Callable[[str], None]) -> str:
     from raftstorm.harness.cluster.cleanup import clean_crashed
     from raftstorm.harness.cluster.docker.engine import connect
     from raftstorm.harness.cluster.docker.image import ensure, require
@@ -172,7 +174,7 @@ def _image(experiment: Experiment, shown: Display, note: Callable[[str], None]) 
     with closing(connect()) as client:
         _check_limits(experiment.nemesis, client)
         removed = clean_crashed(client)
-        _say_removed(removed.containers or removed.networks or removed.volumes, shown)
+        _report_removed(removed.containers or removed.networks or removed.volumes, display)
         if experiment.image is not None:
             return require(experiment.image, client)
         system = plugins.load("system", experiment.system)
@@ -182,26 +184,26 @@ def _image(experiment: Experiment, shown: Display, note: Callable[[str], None]) 
 
 
 def _check_limits(faults: Sequence[str], client: DockerClient) -> None:
-    """Raises BadInput for kinds that take limits, where the engine has none."""
+    """Raises BadInput if a fault needs resource limits that the engine does not support."""
     from raftstorm.harness.cluster.docker.engine import told
     from raftstorm.harness.cluster.docker.limits import why_none
 
     limiting = [kind for kind in faults if plugins.load("fault", kind).needs == "limits"]
     if not limiting:
         return
-    with told("tell about itself"):
-        why = why_none(client.info())
-    if why:
+    with told("report its configuration"):
+        reason = why_none(client.info())
+    if reason:
         others = ",".join(kind for kind in faults if kind not in limiting) or "usual"
-        raise BadInput(f"There are no {' and '.join(limiting)} faults here, since {why}: give --nemesis {others}.")
+        raise BadInput(f"There are no {' and '.join(limiting)} faults here, since {reason}: give --nemesis {others}.")
 
 
-def _say_removed(names: Sequence[str], shown: Display) -> None:
+def _report_removed(names: Sequence[str], display: Display) -> None:
     if names:
-        shown.say(f"removed what a run that was killed had left: {', '.join(names)}")
+        display.say(f"removed leftovers of a killed run: {', '.join(names)}")
 
 
-def _say_kept(cluster: Cluster, shown: Display) -> None:
-    shown.say("the cluster stays up (`raftstorm clean` removes it); a shell on each node:")
+def _report_kept(cluster: Cluster, display: Display) -> None:
+    display.say("the cluster stays up (`raftstorm clean` removes it); a shell on each node:")
     for node in cluster.nodes:
-        shown.say(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")
+        display.say(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")

@@ -1,4 +1,4 @@
-"""A whole run: from options to a folder that is judged. For the commands, and for programs that `import raftstorm`."""
+"""Takes a run from options to a verdict, choosing real, simulated or live simulated execution."""
 
 from __future__ import annotations
 
@@ -30,37 +30,39 @@ if TYPE_CHECKING:
     from raftstorm.harness.live.virtual.session import VirtualSession
 
 MAX_SEED: Final = 2**31
-"""Fresh seeds are below it."""
+"""The exclusive upper bound for random seeds."""
 SUMMARY_COLUMNS: Final = 76
-"""For whoever watches a run from elsewhere, on a terminal of the usual size."""
+"""The width of the summary that control clients receive; it fits a standard terminal."""
 
 
 def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
-    """The plan that options by their names on the command line make, and perhaps a sentence about where its nodes
-    will be. Raises BadInput and CannotRun for what cannot work, before anything is started."""
-    cluster, sentence = choose_backend(options.get("cluster", AUTO), image=options.get("image"))
+    """Validates options, given by flag name. Returns the plan and a possibly empty notice about the backend.
+
+    Raises BadInput or CannotRun before anything is started.
+    """
+    cluster, notice = choose_backend(options.get("cluster", AUTO), image=options.get("image"))
     plan = read_plan(options, {"cluster": cluster})
     experiment = plan.experiment
     system = plugins.load("system", experiment.system)
     system.check(experiment.system_options)
     session.check(plan.workloads, system, experiment.read_mode)
     node_loader.check(experiment)
-    return plan, sentence
+    return plan, notice
 
 
 def create_run(plan: Plan, number: int = 0) -> tuple[Plan, RunFolder]:
-    """The plan with the seed of the run of this number, from 0, and the run's folder. Raises StoreError."""
-    experiment = _seeded(plan.experiment, number)
+    """Picks the seed and creates the directory for run `number` of a series, counted from 0. Raises StoreError."""
+    experiment = _with_seed(plan.experiment, number)
     return replace(plan, experiment=experiment), create(Path(experiment.results), _name(experiment, number))
 
 
 def with_seed_and_name(experiment: Experiment) -> Experiment:
-    """The experiment with a seed and a name, for a process of its own that makes the run."""
-    experiment = _seeded(experiment, 0)
+    """Fixes the seed and name in advance, for a run that another process executes."""
+    experiment = _with_seed(experiment, 0)
     return msgspec.structs.replace(experiment, name=_name(experiment, 0))
 
 
-def _seeded(experiment: Experiment, number: int) -> Experiment:
+def _with_seed(experiment: Experiment, number: int) -> Experiment:
     seed = secrets.randbelow(MAX_SEED) if experiment.seed is None else experiment.seed + number
     return msgspec.structs.replace(experiment, seed=seed)
 
@@ -71,93 +73,93 @@ def _name(experiment: Experiment, number: int) -> str:
     return experiment.name if experiment.runs == 1 else f"{experiment.name}-{number + 1}"
 
 
-def execute(plan: Plan, folder: RunFolder, progress: Progress, shown: Display) -> tuple[dict[str, Any], bool]:
-    """Makes one run; its verdict, and whether somebody interrupted it."""
+def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> tuple[dict[str, Any], bool]:
+    """Records and checks one run. Returns its verdict and whether the user interrupted it."""
     if plan.experiment.cluster == "sim" and not plan.experiment.steered:
         with node_loader.use_node_source(plan.experiment):
-            return _simulate_and_judge(plan, folder, progress, shown)
-    with Door(folder.path) as door:
-        runner = _runner(plan)(plan, folder, progress, shown, door)
-        asyncio.run(_interruptible(runner, shown))
-        door.enter("judging")
-        verdict = _judge(folder, progress, shown, runner.run)
-        door.tell(_end(verdict, folder))
+            return _simulate_and_check(plan, folder, progress, display)
+    with Door(folder.path) as control:
+        runner = _runner(plan)(plan, folder, progress, display, control)
+        asyncio.run(_interruptible(runner, display))
+        control.enter("judging")
+        verdict = _check(folder, progress, display, runner.run)
+        control.tell(_end_event(verdict, folder))
     return verdict, runner.stopped
 
 
 def _runner(plan: Plan) -> type[Runner | VirtualSession]:
     if plan.experiment.cluster != "sim":
         return Runner
-    from raftstorm.harness.live.virtual.session import VirtualSession  # the node's code, again
+    from raftstorm.harness.live.virtual.session import VirtualSession  # imports the simulator
 
     return VirtualSession
 
 
-def _end(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:
-    """What is reported at the end of a run."""
-    from raftstorm.results.summary import summary  # like the checkers: nothing has to wait for it
+def _end_event(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:
+    """Builds the final event for control clients."""
+    from raftstorm.results.summary import summary  # slow to import
 
-    said = summary(verdict, folder.report_path, width=SUMMARY_COLUMNS)
-    told = verdict["verdict"]
-    return {"event": "end", "text": told, "verdict": told, "run": verdict["run"], "summary": said}
+    text = summary(verdict, folder.report_path, width=SUMMARY_COLUMNS)
+    outcome = verdict["verdict"]
+    return {"event": "end", "text": outcome, "verdict": outcome, "run": verdict["run"], "summary": text}
 
 
-def _simulate_and_judge(
-    plan: Plan, folder: RunFolder, progress: Progress, shown: Display
+def _simulate_and_check(
+    plan: Plan, folder: RunFolder, progress: Progress, display: Display
 ) -> tuple[dict[str, Any], bool]:
     from raftstorm.harness.simulation.record import NotKept
 
     try:
-        interrupted = _simulate(plan, folder, progress, shown)
+        interrupted = _simulate(plan, folder, progress, display)
     except NotKept as error:
         from raftstorm.harness.execution.in_memory import verdict_in_memory
 
         folder.discard()
         early = error.simulated.interrupted
         return verdict_in_memory(error.simulated) | {"not_kept": encodable(str(error))}, early is not None
-    return _judge(folder, progress, shown), interrupted
+    return _check(folder, progress, display), interrupted
 
 
-def _simulate(plan: Plan, folder: RunFolder, progress: Progress, shown: Display) -> bool:
-    from raftstorm.harness.simulation.record import record  # the node's code, which other runs have no use for
+def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> bool:
+    from raftstorm.harness.simulation.record import record  # must follow use_node_source
 
     progress.begin("simulating")
-    shown.refresh()
-    shown_s = time.monotonic()
-    with interruptible(shown.say) as stopping:
+    display.refresh()
+    refreshed_s = time.monotonic()
+    with interruptible(display.say) as stopping:
 
         def tick(phase: str, now_ns: int) -> bool:
-            nonlocal shown_s
-            if time.monotonic() - shown_s >= REFRESH_S:
-                shown_s = time.monotonic()
-                progress.note(_virtual_words(phase, now_ns / 1e9, plan.experiment.time_limit))
-                shown.refresh()
+            nonlocal refreshed_s
+            if time.monotonic() - refreshed_s >= REFRESH_S:
+                refreshed_s = time.monotonic()
+                progress.note(_describe_progress(phase, now_ns / 1e9, plan.experiment.time_limit))
+                display.refresh()
             return stopping()
 
         record(plan, folder, tick=tick)
         return stopping()
 
 
-def _virtual_words(phase: str, now_s: float, time_limit_s: float) -> str:
+def _describe_progress(phase: str, now_s: float, time_limit_s: float) -> str:
     of = f" of {time_limit_s:.0f}" if phase == "main" else ""
     return f"{phase}: {min(now_s, time_limit_s) if of else now_s:.0f}{of} virtual seconds"
 
 
-def _judge(
-    folder: RunFolder, progress: Progress, shown: Display, run: Mapping[str, Any] | None = None
+def _check(
+    folder: RunFolder, progress: Progress, display: Display, run: Mapping[str, Any] | None = None
 ) -> dict[str, Any]:
     from raftstorm.harness.run.checking.stored_run import (
-        check_run,  # the checkers and numpy, which no node has to wait for
+        check_run,  # numpy is slow to import
     )
 
     progress.begin("judging")
-    shown.refresh()
-    with abort_on_signal(), redrawn(progress, shown):
+    display.refresh()
+    with abort_on_signal(), redrawn(progress, display):
         return check_run(folder, run=run)
 
 
-async def _interruptible(runner: Runner | VirtualSession, shown: Display) -> None:
-    """The first Ctrl-C (or SIGTERM) ends the run in order, the second at once."""
+async def _interruptible(runner: Runner | VirtualSession, display: Display) -> None:
+    """Records the run. The first Ctrl-C or SIGTERM stops it gracefully, and the second aborts it."""
     loop = asyncio.get_running_loop()
     task = asyncio.ensure_future(runner.record())
 
@@ -165,9 +167,7 @@ async def _interruptible(runner: Runner | VirtualSession, shown: Display) -> Non
         if not runner.recording:
             task.cancel()
             return
-        shown.say(
-            "stopping: no more operations, faults are healed and what was recorded is judged (again: stop at once)"
-        )
+        display.say("stopping: healing faults and checking the history so far (interrupt again to abort)")
         for number in catchable_signals():
             loop.add_signal_handler(number, second)
         runner.stop()

@@ -23,12 +23,12 @@ CHECKER_LIMIT_S: Final = 60.0
 
 
 def judge_simulated(simulated: Simulated, history: History) -> list[Result]:
-    """In the same way as judge_run judges a folder."""
+    """Applies the same checkers as `check_run` does to a run directory."""
     experiment = simulated.experiment
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
     recording = Recording(history, traces_of(simulated), logs, experiment.nemesis)
-    seen = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
-    results = run_checkers(experiment, recording, seen, CHECKER_LIMIT_S, 1)
+    simulation = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
+    results = run_checkers(experiment, recording, simulation, CHECKER_LIMIT_S, 1)
     return results if simulated.states is None else [*results, compare_states(simulated.states)]
 
 
@@ -37,12 +37,12 @@ def traces_of(simulated: Simulated) -> dict[str, list[dict[str, Any]]]:
 
 
 def evidence_of(simulated: Simulated, history: History) -> Evidence:
-    """In virtual time, the nodes' clocks begin with the run."""
+    """Collects the input for root cause analysis. Simulated monotonic clocks start at 0."""
     return Evidence.of(history, traces_of(simulated), {"mono_base_ns": 0})
 
 
 def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
-    """The content of verdict.json, for a run that does not fit on the disk."""
+    """Returns the content of verdict.json for a run that is not stored."""
     history = decode(b"".join(simulated.history))
     results = judge_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
     verdict = verdict_object(results, history, simulated.experiment.nemesis)

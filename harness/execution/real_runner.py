@@ -1,11 +1,9 @@
-"""The runner: one experiment, from nothing to a recorded run folder, ready to be judged.
+"""Executes one run on real nodes and records it in a run directory.
 
-    cluster up -> install, start -> wait for a leader -> main phase (clients; faults from the schedule)
-    -> heal, verified -> final reads -> members compared -> logs and traces collected -> cluster down
+    start the cluster -> install and start the system -> coordinator -> collect logs and traces -> tear down
 
-What was recorded is on disk the moment it happened. What goes wrong before the first operation means that the
-experiment could not run, and is raised. What goes wrong later is the run's `trouble`, in run.json: the run is judged
-all the same, and is unknown at best.
+An error before the first operation is raised: the run was not possible. A later harness error is stored as `trouble` in
+run.json; the run is still checked, but cannot be valid.
 """
 
 from __future__ import annotations
@@ -56,48 +54,47 @@ log = logging.getLogger("raftstorm")
 
 class _LogFile(logging.FileHandler):
     def handleError(self, record: logging.LogRecord) -> None:
-        """Nothing: where the log cannot be written, the history cannot either, and the run says so."""
+        """Ignores write errors: the history then cannot be written either, and the run reports that."""
 
 
 class Runner:
-    """Records one run into its folder. `progress` is kept up to date, `shown` redrawn, and the `door` is told what
-    happens."""
+    """Records one run, while updating the progress display and publishing events on the control socket."""
 
-    def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, shown: Display, door: Door) -> None:
+    def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: Door) -> None:
         self._plan = plan
         self._experiment = experiment = plan.experiment
         assert experiment.seed is not None
         self._folder = folder
         self._progress = progress
-        self._shown = shown
-        self._door = door
+        self._display = display
+        self._control = control
         self._seed: int = experiment.seed
         self._system: System = plugins.load("system", experiment.system)
-        self._conductor: Coordinator | None = None
-        self._traffic: PacketCapture | None = None
+        self._coordinator: Coordinator | None = None
+        self._capture: PacketCapture | None = None
         self.stopped = False
         """Whether `stop` was called."""
         self.run: dict[str, Any] = {}
-        """What run.json holds, or would, had there been room for it."""
+        """The content of run.json, available even if the file could not be written."""
         self._phases: list[dict[str, Any]] = []
         self._clock: Callable[[], int] = lambda: 0
 
     def stop(self) -> None:
-        """Ends the run in order: no new operations, then healing, final reads and collecting as usual."""
+        """Ends the main phase gracefully. Healing, final reads and log collection still follow."""
         self.stopped = True
-        if self._conductor is not None:
-            self._conductor.stop()
+        if self._coordinator is not None:
+            self._coordinator.stop()
 
     @property
     def recording(self) -> bool:
-        """Whether there is, or may be, anything recorded that is worth judging."""
-        return self._conductor is not None
+        """True once the history may contain something worth checking."""
+        return self._coordinator is not None
 
     async def record(self) -> None:
-        """Raises RaftstormError where the experiment could not run at all."""
+        """Executes the run. Raises RaftstormError if it could not start."""
         if self._plan.script is not None:
             self._folder.save_schedule(write_script(self._plan.script))
-        self._save_run(created=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}", **self._facts())
+        self._save_run(created=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}", **self._metadata())
         refresher = asyncio.ensure_future(self._refresh())
         try:
             with self._harness_log():
@@ -107,9 +104,9 @@ class Runner:
             raise
         finally:
             refresher.cancel()
-            self._shown.refresh()
+            self._display.refresh()
 
-    def _facts(self) -> dict[str, Any]:
+    def _metadata(self) -> dict[str, Any]:
         return {
             "name": self._folder.name,
             "version": version("raftstorm"),
@@ -121,10 +118,10 @@ class Runner:
             "phases": self._phases,
         }
 
-    def _save_run(self, **facts: Any) -> None:
-        """Raises StoreError the first time. A disk that fills up later ends no run half way: `run` has it all."""
+    def _save_run(self, **fields: Any) -> None:
+        """Updates run.json. Only the first write raises StoreError: a full disk must not abort the run later."""
         began = bool(self.run)
-        self.run |= facts
+        self.run |= fields
         try:
             self._folder.save_run(self.run)
         except StoreError as error:
@@ -147,148 +144,154 @@ class Runner:
 
     async def _refresh(self) -> None:
         while True:
-            self._shown.refresh()
+            self._display.refresh()
             await asyncio.sleep(REFRESH_S)
 
     @contextmanager
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
         log.info("phase: %s", name)
         self._progress.begin(name, seconds)
-        self._door.enter(name)
+        self._control.enter(name)
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
-        steering = self._conductor.steering if self._conductor is not None and name == "main" else None
-        self._door.steered_by(None if steering is None else steering.obey)
+        steering = self._coordinator.steering if self._coordinator is not None and name == "main" else None
+        self._control.steered_by(None if steering is None else steering.obey)
         try:
             yield
         finally:
-            self._door.steered_by(None)
+            self._control.steered_by(None)
             phase["end"] = self._clock()
 
     async def _record(self) -> None:
-        opening = Deployment(self._plan, self._folder.name, self._shown, self._progress, self._phase)
-        async with deploy_cluster(opening, self._system) as place:
+        deployment = Deployment(self._plan, self._folder.name, self._display, self._progress, self._phase)
+        async with deploy_cluster(deployment, self._system) as cluster:
             world = RealWorld(self._seed)
             self._clock = world.now
             self._save_run(
-                nodes=[_node_facts(node) for node in place.nodes],
+                nodes=[_node_metadata(node) for node in cluster.nodes],
                 wall_base_ns=world.wall_base_ns,
                 mono_base_ns=world.mono_base_ns,
-                engine=place.engine,
+                engine=cluster.engine,
             )
             with self._folder.status_path.open("ab", buffering=0) as status_file:
-                await self._on_place(world, place, status_file)
+                await self._run_on_cluster(world, cluster, status_file)
 
-    async def _on_place(self, world: RealWorld, place: Cluster, status_file: BinaryIO) -> None:
+    async def _run_on_cluster(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> None:
         if self._experiment.tcpdump:
-            self._traffic = PacketCapture(place.nodes)
+            self._capture = PacketCapture(cluster.nodes)
             with self._phase("keeping traffic"):
-                await self._traffic.start()
+                await self._capture.start()
 
-        def saw(status: bytes) -> None:
-            with suppress(OSError):  # it is for the report alone: no reason to stop watching
+        def write_status(status: bytes) -> None:
+            with suppress(OSError):  # only the report needs this file, so keep polling
                 status_file.write(status)
 
-        monitor = Monitor(world, self._system, place.nodes, saw, wall_base_ns=world.wall_base_ns)
-        self._progress.leader = lambda: _leader_words(monitor)
+        monitor = Monitor(world, self._system, cluster.nodes, write_status, wall_base_ns=world.wall_base_ns)
+        self._progress.leader = lambda: _describe_leader(monitor)
         monitor.start()
         try:
             deadline_s = max(traits(self._system).starts_within_s, LEADER_DEADLINE_S)
             with self._phase("waiting for a leader", deadline_s):
                 await wait_leader(world, monitor, deadline_s)
-            await self._ask_version(world, place)
+            await self._record_version(world, cluster)
             with closing(Recorder(self._folder.history_path, world.now)) as recorder:
                 recorder.subscribe(self._progress.observe)
-                await self._drive(world, place, monitor, recorder)
+                await self._drive(world, cluster, monitor, recorder)
         finally:
             monitor.stop()
             with self._phase("collecting logs"):
-                await self._collect(place)
-            self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=self._evidence(place))
+                await self._collect(cluster)
+            self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=self._evidence(cluster))
 
-    async def _ask_version(self, world: RealWorld, place: Cluster) -> None:
+    async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
         if isinstance(self._system, TellsVersion):
-            told = await self._system.version(world, place.nodes[0], timeout_s=self._experiment.call_timeout)
-            self._save_run(tested={**self.run["tested"], "version": told})
+            reported = await self._system.version(world, cluster.nodes[0], timeout_s=self._experiment.call_timeout)
+            self._save_run(tested={**self.run["tested"], "version": reported})
 
-    async def _drive(self, world: RealWorld, place: Cluster, monitor: Monitor, recorder: Recorder) -> None:
-        """The clients' part. From here on trouble is kept, not raised."""
-        able = place.able(world, self._system).without(find_limitations(self._experiment, self._plan.inventory))
-        stage = Environment(world, self._system, place.nodes, able)
+    async def _drive(self, world: RealWorld, cluster: Cluster, monitor: Monitor, recorder: Recorder) -> None:
+        """Runs the clients and faults. From here on, harness errors are recorded instead of raised."""
+        capabilities = cluster.able(world, self._system).without(
+            find_limitations(self._experiment, self._plan.inventory)
+        )
+        environment = Environment(world, self._system, cluster.nodes, capabilities)
         shapes = limited_variants(self._experiment.cluster, frail_disks=self._experiment.faulty_disks)
-        by_hand = possible(kinds_for(able), shapes)
-        self._conductor = Coordinator(self._plan, stage, monitor, recorder, self._phase, by_hand)
-        if self._conductor.steering is not None:
-            self._conductor.steering.listen(self._door.tell)
+        manual_faults = possible(kinds_for(capabilities), shapes)
+        self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
+        if self._coordinator.steering is not None:
+            self._coordinator.steering.listen(self._control.tell)
         if self.stopped:
-            self._conductor.stop()
-        beside: list[asyncio.Future[None]] = []
+            self._coordinator.stop()
+        background: list[asyncio.Future[None]] = []
         try:
-            await self._prove_drift(world, place)
-            if self._experiment.steered and self._conductor.steering is not None:
-                beside.append(asyncio.ensure_future(self._end_unattended(self._conductor.steering)))
-                beside.append(asyncio.ensure_future(watch(self._folder, self._door.tell)))
-            await self._conductor.run()
-            await self._prove_drift(world, place)
+            await self._verify_drift(world, cluster)
+            if self._experiment.steered and self._coordinator.steering is not None:
+                background.append(asyncio.ensure_future(self._end_unattended(self._coordinator.steering)))
+                background.append(asyncio.ensure_future(watch(self._folder, self._control.tell)))
+            await self._coordinator.run()
+            await self._verify_drift(world, cluster)
         except (RaftstormError, HealFailed) as error:
             log.error("%s", error)
-            self._trouble(str(error))
+            self._record_error(str(error))
         except Exception as error:
-            log.exception("a mistake of the harness's own")
-            self._trouble(f"A mistake of raftstorm's own: {type(error).__name__}: {error}; harness.log shows where.")
+            log.exception("internal error")
+            self._record_error(
+                f"Internal error in raftstorm: {type(error).__name__}: {error}; harness.log shows where."
+            )
         finally:
-            for task in beside:
+            for task in background:
                 task.cancel()
-            if self._conductor.stopped_after_s is not None:
-                self._experiment = msgspec.structs.replace(self._experiment, time_limit=self._conductor.stopped_after_s)
+            if self._coordinator.stopped_after_s is not None:
+                self._experiment = msgspec.structs.replace(
+                    self._experiment, time_limit=self._coordinator.stopped_after_s
+                )
                 self._save_run(options=self._experiment.stored_options())
-            if self._conductor.states is not None:
-                self._save_run(states=msgspec.to_builtins(self._conductor.states))
-            if self._conductor.interrupted is not None:
-                self._save_run(interrupted=msgspec.to_builtins(self._conductor.interrupted))
+            if self._coordinator.states is not None:
+                self._save_run(states=msgspec.to_builtins(self._coordinator.states))
+            if self._coordinator.interrupted is not None:
+                self._save_run(interrupted=msgspec.to_builtins(self._coordinator.interrupted))
 
     async def _end_unattended(self, steering: Steering) -> None:
-        """Ends the main phase once nobody has been at the door for so long."""
-        patience_s = self._experiment.unattended
-        await until_deserted(self._door, patience_s)
-        self._shown.say(f"nobody was at the door for {patience_s:g} s: stopping")
+        """Ends the main phase once no control client has been connected for `--unattended` seconds."""
+        timeout_s = self._experiment.unattended
+        await until_deserted(self._control, timeout_s)
+        self._display.say(f"no control client connected for {timeout_s:g} s: stopping")
         steering.finish()
 
-    async def _prove_drift(self, world: RealWorld, place: Cluster) -> None:
-        """Before the first operation, and of what runs after the last one."""
+    async def _verify_drift(self, world: RealWorld, cluster: Cluster) -> None:
+        """Measures the nodes' clock rates. Called before the first operation and after the last."""
         if self._experiment.drifts:
             with self._phase("reading clocks"):
-                self._save_run(clock_rates=await verify_drift(world, self._system, place.nodes))
+                self._save_run(clock_rates=await verify_drift(world, self._system, cluster.nodes))
 
-    def _trouble(self, sentence: str) -> None:
-        self._shown.say(sentence)
-        self._save_run(trouble=sentence)
+    def _record_error(self, message: str) -> None:
+        self._display.say(message)
+        self._save_run(trouble=message)
 
-    async def _collect(self, place: Cluster) -> None:
-        """Every node's logs and traces. A node that cannot be reached loses its own alone."""
-        await asyncio.gather(*(self._collect_node(node) for node in place.nodes))
+    async def _collect(self, cluster: Cluster) -> None:
+        """Downloads every node's logs and traces. An unreachable node does not affect the others."""
+        await asyncio.gather(*(self._collect_node(node) for node in cluster.nodes))
 
     async def _collect_node(self, node: Node) -> None:
         target = self._folder.node_folder(node.name)
-        with suppress(OSError):  # what cannot be kept there says so itself
+        with suppress(OSError):  # each failed write below is logged
             target.mkdir(parents=True, exist_ok=True)
-        if self._traffic is not None:
-            await self._traffic.collect(node, target)
+        if self._capture is not None:
+            await self._capture.collect(node, target)
         for name, path in self._system.log_files(node).items():
             try:
                 write_atomically(target / name, await node.control.read_file(path))
             except (RaftstormError, StoreError) as error:
                 log.warning("%s of %s was not collected: %s", name, node.name, error)
 
-    def _evidence(self, place: Cluster) -> dict[str, int | None]:
-        files = [f"nodes/{node.name}/{name}" for node in place.nodes for name in self._system.log_files(node)]
+    def _evidence(self, cluster: Cluster) -> dict[str, int | None]:
+        files = [f"nodes/{node.name}/{name}" for node in cluster.nodes for name in self._system.log_files(node)]
         return file_sizes(self._folder, [HISTORY, *files])
 
 
-def _node_facts(node: Node) -> dict[str, Any]:
+def _node_metadata(node: Node) -> dict[str, Any]:
     return {"name": node.name, "host": node.host, "port": node.port, "peer_address": node.peer_address}
 
 
-def _leader_words(monitor: Monitor) -> str:
+def _describe_leader(monitor: Monitor) -> str:
     leader = monitor.leader()
     return "none seen" if leader is None else f"{leader.id} in term {leader.term}"

@@ -1,12 +1,8 @@
-"""Records the traffic between nodes and with their clients: tcpdump runs on each node, as root, from the start of the
-servers to the end of the run.
+"""Captures each node's peer and client traffic with tcpdump (`--tcpdump`).
 
-On somebody's own host, all other traffic is private. So only packets between the nodes' servers, and between a server
-and its clients, are recorded.
-
-tcpdump writes a ring of a few files, so a long run keeps its last part. At the end they are joined to one pcap file.
-Incoming packets are recorded as they come off the wire, before cuts and delays on the receiving node; outgoing ones as
-they leave.
+Other traffic on a user's host is private, and is filtered out. tcpdump writes a ring of files, so a long run keeps only
+its last part; they are joined into one pcap file at the end. Incoming packets are captured before partitions and delays
+apply on the receiving node.
 """
 
 from __future__ import annotations
@@ -24,7 +20,7 @@ from raftstorm.harness.node import Node
 log = logging.getLogger("raftstorm")
 
 PREREQUISITES: Final = {"tcpdump": "command -v tcpdump"}
-"""What a machine must have -> a command that succeeds if it is there."""
+"""Required programs, each with a command that succeeds if it is installed."""
 PCAP_FILE: Final = "traffic.pcap"
 FILES: Final = 4
 FILE_MB: Final = 16
@@ -35,7 +31,7 @@ _STOP_TIMEOUT_S: Final = 30.0
 
 
 class PacketCapture:
-    """The recording on all nodes of a cluster."""
+    """Runs tcpdump on all nodes of a cluster."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._nodes = nodes
@@ -48,7 +44,7 @@ class PacketCapture:
     async def collect(self, node: Node, folder: Path) -> None:
         """Ends the recording on a node and fetches it. Logs a warning if that fails."""
         try:
-            printed = await _run(node, _ending(node, self._pids.pop(node.name)), _STOP_TIMEOUT_S)
+            printed = await _run(node, _stop_command(node, self._pids.pop(node.name)), _STOP_TIMEOUT_S)
             (folder / PCAP_FILE).write_bytes(await node.control.read_file(_path(node)))
         except (RaftstormError, OSError) as error:
             log.warning("%s of %s was not collected: %s", PCAP_FILE, node.name, error)
@@ -56,65 +52,65 @@ class PacketCapture:
             log.info("%s of %s: %s", PCAP_FILE, node.name, " ".join(printed.split()))
 
     async def _start(self, node: Node) -> None:
-        wanted = capture_filter(node, [other for other in self._nodes if other is not node])
-        self._pids[node.name] = int(await _run(node, _beginning(node, wanted), _START_TIMEOUT_S))
+        expression = capture_filter(node, [other for other in self._nodes if other is not node])
+        self._pids[node.name] = int(await _run(node, _start_command(node, expression), _START_TIMEOUT_S))
 
 
 def capture_filter(node: Node, others: Sequence[Node]) -> str:
     """The filter, in the language of pcap-filter(7), for the traffic of the node's server. Ports are not enough: the
     machine may talk to other servers that use the same ones. Packets that do not leave the machine are recorded only on
     arrival; both of their addresses are the same."""
-    mine, clients = node.layout.peer_port, node.layout.client_port
-    talk = [
-        f"inbound and tcp dst port {clients}",
-        f"outbound and tcp src port {clients}",
-        f"tcp src port {clients} and ip[12:4] = ip[16:4]",
+    peer_port, client_port = node.layout.peer_port, node.layout.client_port
+    clauses = [
+        f"inbound and tcp dst port {client_port}",
+        f"outbound and tcp src port {client_port}",
+        f"tcp src port {client_port} and ip[12:4] = ip[16:4]",
     ]
     for host, _, port in (other.peer_address.rpartition(":") for other in others):
-        talk += [
-            f"src host {host} and (tcp src port {port} or tcp dst port {mine})",
-            f"dst host {host} and (tcp dst port {port} or tcp src port {mine})",
+        clauses += [
+            f"src host {host} and (tcp src port {port} or tcp dst port {peer_port})",
+            f"dst host {host} and (tcp dst port {port} or tcp src port {peer_port})",
         ]
-    return " or ".join(f"({one})" for one in talk)
+    return " or ".join(f"({one})" for one in clauses)
 
 
-def _beginning(node: Node, wanted: str) -> str:
-    """Prints tcpdump's pid once it listens. It must not switch to another user, since the folder belongs to root."""
+def _start_command(node: Node, expression: str) -> str:
+    """Returns a command that starts tcpdump and prints its pid. It stays root, since root owns the directory."""
     ring = ["-C", str(FILE_MB), "-W", str(FILES), "-w", _path(node)]
-    tcpdump = shlex.join(["tcpdump", "-i", "any", "-n", "-U", "-Z", "root", *ring, wanted])
-    said = shlex.quote(_said(node))
+    tcpdump = shlex.join(["tcpdump", "-i", "any", "-n", "-U", "-Z", "root", *ring, expression])
+    output = shlex.quote(_log_path(node))
     return (
-        f"setsid {tcpdump} < /dev/null > /dev/null 2> {said} & pid=$!; "
-        f"for _ in $(seq 100); do grep -q 'listening on' {said} && {{ echo $pid; exit 0; }}; "
-        f"kill -0 $pid 2> /dev/null || break; sleep 0.05; done; kill $pid 2> /dev/null; tail -n 1 {said} >&2; exit 1"
+        f"setsid {tcpdump} < /dev/null > /dev/null 2> {output} & pid=$!; "
+        f"for _ in $(seq 100); do grep -q 'listening on' {output} && {{ echo $pid; exit 0; }}; "
+        f"kill -0 $pid 2> /dev/null || break; sleep 0.05; done; kill $pid 2> /dev/null; tail -n 1 {output} >&2; exit 1"
     )
 
 
-def _ending(node: Node, pid: int) -> str:
+def _stop_command(node: Node, pid: int) -> str:
     """Joins the ring to one file, oldest part first, and prints how many packets tcpdump saw and missed. If tcpdump has
     ended by itself, its pid may belong to another process."""
-    path, said = shlex.quote(_path(node)), shlex.quote(_said(node))
+    path, output = shlex.quote(_path(node)), shlex.quote(_log_path(node))
     return (
         f"runs() {{ grep -qsF {path} /proc/{pid}/cmdline; }}; "
         f"runs && kill -INT {pid}; for _ in $(seq 200); do runs || break; sleep 0.05; done; "
         f"first=yes; for part in $(ls -tr {path}?); do "
         f'[ "$first" ] && cat "$part" || tail -c +{_PCAP_HEADER_BYTES + 1} "$part"; first=; rm -f "$part"; '
-        f"done > {path}; grep packets {said}; true"
+        f"done > {path}; grep packets {output}; true"
     )
 
 
 async def _run(node: Node, command: str, timeout_s: float) -> str:
-    """Raises CannotRun."""
-    ran = await node.control.run(command, timeout_s=timeout_s)
-    if ran.exit_code != 0:
-        raise CannotRun(f"The traffic of {node.name} cannot be recorded: {(ran.stderr or ran.stdout).strip()}.")
-    return ran.stdout
+    """Runs a command on the node and returns its output. Raises CannotRun if it fails."""
+    result = await node.control.run(command, timeout_s=timeout_s)
+    if result.exit_code != 0:
+        raise CannotRun(f"The traffic of {node.name} cannot be recorded: {(result.stderr or result.stdout).strip()}.")
+    return result.stdout
 
 
 def _path(node: Node) -> str:
     return f"{node.layout.logs}/{PCAP_FILE}"
 
 
-def _said(node: Node) -> str:
+def _log_path(node: Node) -> str:
     """The file for tcpdump's output. Under AppArmor, tcpdump may only write to files with such names."""
     return f"{node.layout.logs}/tcpdump.pcap"

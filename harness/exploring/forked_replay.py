@@ -76,17 +76,17 @@ class _Turning(Coordinator):
         self._timetable = [*super()._schedule()]
         return self._timetable
 
-    def _put_drawn(self, command: Command) -> None:
+    def _put_scheduled(self, command: Command) -> None:
         if not self._turned:
             self._fed += 1
-            super()._put_drawn(command)
+            super()._put_scheduled(command)
 
     def turn(self, fork: Fork) -> None:
         """Once: the rest of the timetable becomes what it would have been if the fork had been known before."""
         assert not self._turned
         if self._plan.script is not None:
             return
-        others = self._drawn(fork.stream(self._experiment.seed or 0, "nemesis"))
+        others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
         mark = f"-{len(self._experiment.forks) + 1}"
         turned_ = turned(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
         self._turned = True
@@ -99,7 +99,7 @@ class _Turning(Coordinator):
             ahead_s = timed.at_s - (self._world.now() - self._began_ns) / NS
             if ahead_s > 0:
                 await self._world.sleep(ahead_s)
-            super()._put_drawn(timed.command)
+            super()._put_scheduled(timed.command)
 
 
 class ForkableSimulation(Simulation):

@@ -17,7 +17,7 @@ def catchable_signals() -> tuple[signal.Signals, ...]:
 
 
 @contextmanager
-def interruptible(say: Callable[[str], Any]) -> Iterator[Callable[[], bool]]:
+def interruptible(echo: Callable[[str], Any]) -> Iterator[Callable[[], bool]]:
     """Yields a function that returns whether a first Ctrl-C or SIGTERM has come. The second raises
     KeyboardInterrupt."""
     stopping = False
@@ -27,25 +27,25 @@ def interruptible(say: Callable[[str], Any]) -> Iterator[Callable[[], bool]]:
         if stopping:
             raise KeyboardInterrupt
         stopping = True
-        say("stopping once the current work is done (interrupt again to stop at once)")
+        echo("stopping once the current work is done (interrupt again to stop at once)")
 
-    with _handled(stop):
+    with _with_handler(stop):
         yield lambda: stopping
 
 
 @contextmanager
 def abort_on_signal() -> Iterator[None]:
-    """Both signals raise KeyboardInterrupt, so that everything is cleaned up."""
+    """Turns SIGINT and SIGTERM into KeyboardInterrupt, so that cleanup code runs."""
 
     def stop(number: int, frame: Any) -> None:
         raise KeyboardInterrupt
 
-    with _handled(stop):
+    with _with_handler(stop):
         yield
 
 
 @contextmanager
-def _handled(handler: Callable[[int, Any], None]) -> Iterator[None]:
+def _with_handler(handler: Callable[[int, Any], None]) -> Iterator[None]:
     before = {number: signal.signal(number, handler) for number in catchable_signals()}
     try:
         yield

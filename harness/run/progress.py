@@ -41,10 +41,10 @@ class Progress:
     info: int = 0
     leader: Callable[[], str] = lambda: "-"
     faults: dict[str, str] = field(default_factory=dict)
-    """Faults in force, by id."""
+    """Active faults, by id."""
     line_every_s: float = 5.0
-    """Where there is no terminal."""
-    _marks: list[tuple[float, int]] = field(default_factory=list)
+    """The interval between progress lines when stderr is not a terminal."""
+    _samples: list[tuple[float, int]] = field(default_factory=list)
 
     def begin(self, phase: str, seconds: float | None = None) -> None:
         self.phase, self.phase_seconds, self.phase_began_s, self.detail = phase, seconds, self.now_s(), ""
@@ -82,25 +82,25 @@ class Progress:
     def sample(self) -> None:
         """Notes how many operations have completed. Displays call it at every refresh."""
         now = self.now_s()
-        self._marks = [mark for mark in self._marks if mark[0] > now - RATE_OVER_S] + [(now, self.done)]
+        self._samples = [mark for mark in self._samples if mark[0] > now - RATE_OVER_S] + [(now, self.done)]
 
     @property
     def done(self) -> int:
         return self.ok + self.fail + self.info
 
     def rate(self) -> float:
-        """Completed operations a second, over about the last two seconds."""
-        if len(self._marks) < 2:
+        """Returns completed operations per second over about the last two seconds."""
+        if len(self._samples) < 2:
             return 0.0
-        (began, before), (now, done) = self._marks[0], self._marks[-1]
+        (began, before), (now, done) = self._samples[0], self._samples[-1]
         return (done - before) / (now - began)
 
     def view(self) -> RenderableType:
-        """Everything, for a panel that is redrawn."""
+        """Renders the progress as a live panel."""
         return panel(self)
 
     def line(self) -> str:
-        """Everything in one line. Before the first operation there is only the phase."""
+        """Renders the progress as one line. Before the first operation it shows only the phase."""
         if self.detail or not self.done:
             return f"{self.phase} {self.elapsed_s:.0f} s" + (f" | {self.detail}" if self.detail else "")
         remaining = "" if self.remaining_s is None else f", {self.remaining_s:.0f} s to go"
@@ -126,12 +126,12 @@ class Display(Protocol):
 
 
 class PlainDisplay:
-    """A line at every change of phase, and every few seconds."""
+    """Prints a line at every change of phase, and every few seconds."""
 
     def __init__(self, progress: Progress, console: Console) -> None:
         self._progress = progress
         self._console = console
-        self._shown: tuple[str, float] = ("", 0.0)
+        self._last_line: tuple[str, float] = ("", 0.0)
 
     def __enter__(self) -> Self:
         return self
@@ -143,10 +143,10 @@ class PlainDisplay:
 
     def refresh(self) -> None:
         self._progress.sample()
-        phase, shown_s = self._shown
+        phase, shown_s = self._last_line
         now = self._progress.now_s()
         if phase != self._progress.phase or now - shown_s >= self._progress.line_every_s:
-            self._shown = (self._progress.phase, now)
+            self._last_line = (self._progress.phase, now)
             self.say(self._progress.line())
 
     def say(self, text: str) -> None:
@@ -190,24 +190,24 @@ def panel(progress: Progress) -> Group:
         bar.add_row(ProgressBar(total=progress.phase_seconds, completed=done, width=60))
         parts.append(bar)
     if progress.done or progress.phase in SERVING:
-        parts.append(_facts(progress))
+        parts.append(_status_table(progress))
     return Group(*parts)
 
 
-def _facts(progress: Progress) -> Table:
+def _status_table(progress: Progress) -> Table:
     counts = f"ok {progress.ok}  fail {progress.fail}  info {progress.info}"
-    facts = Table.grid(padding=(0, 2))
+    table = Table.grid(padding=(0, 2))
     if progress.phase not in SERVING:
-        facts.add_row("operations", counts)
-        return facts
-    facts.add_row("operations", f"{progress.rate():.0f}/s   {counts}")
-    facts.add_row("leader", progress.leader())
-    facts.add_row("faults", Text(printable(", ".join(progress.faults.values())) or "none"))
-    return facts
+        table.add_row("operations", counts)
+        return table
+    table.add_row("operations", f"{progress.rate():.0f}/s   {counts}")
+    table.add_row("leader", progress.leader())
+    table.add_row("faults", Text(printable(", ".join(progress.faults.values())) or "none"))
+    return table
 
 
 class RunConsole(Console):
-    """A console whose reader may go away. The run still continues and is judged: its folder has the result."""
+    """A console that ignores a broken pipe, so that the run still finishes and stores its verdict."""
 
     def on_broken_pipe(self) -> None:
         self.quiet = True
@@ -220,14 +220,14 @@ def display(progress: Progress) -> Display:
 
 
 @contextmanager
-def redrawn(progress: Progress, shown: Display) -> Iterator[None]:
-    """Nothing else may use the display meanwhile."""
+def redrawn(progress: Progress, output: Display) -> Iterator[None]:
+    """Refreshes the display from a thread while checkers run. Nothing else may use the display meanwhile."""
     ended = threading.Event()
 
     def redraw() -> None:
         while not ended.wait(REFRESH_S):
             progress.note(KEY_PROGRESS.words())
-            shown.refresh()
+            output.refresh()
 
     thread = threading.Thread(target=redraw, daemon=True)
     thread.start()

@@ -1,4 +1,4 @@
-"""What a run has under test: the commit of its sources, as far as somebody keeps them with git, and versions."""
+"""Identifies what a run tests: the git commit of the system's sources, and the raftstorm version."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from raftstorm.harness.system import traits
 from raftstorm.results.nightly.journal_entry import Revision
 
 GIT_TIMEOUT_S: Final = 5.0
-"""A repository that takes longer (on a slow network drive, say) tells nothing."""
+"""A slower repository, such as one on a network drive, is treated as absent."""
 _DETACHED: Final = "(detached)"
 
 
 def identify_system(experiment: Experiment) -> Revision:
-    """Of systems that are not ours there are no sources here: who tells a version tells it while it runs."""
-    told = Revision(system=experiment.system, raftstorm=version("raftstorm"))
+    """Describes the system under test. Systems without local sources report their version during the run."""
+    tested = Revision(system=experiment.system, raftstorm=version("raftstorm"))
     source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
-    return told if source is None else with_git_state(told, Path(source))
+    return tested if source is None else with_git_state(tested, Path(source))
 
 
-def with_git_state(told: Revision, folder: Path) -> Revision:
-    """With what git knows of them. `clean` is said of this folder, whatever else changed in the repository."""
+def with_git_state(tested: Revision, folder: Path) -> Revision:
+    """Adds the directory's commit and branch. `clean` ignores changes elsewhere in the repository."""
     if not _git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
-        return told
+        return tested
     status = _git(folder, "status", "--porcelain=v2", "--branch", "--", ".").splitlines()
     heads = dict(line.removeprefix("# branch.").split(" ", 1) for line in status if line.startswith("# branch."))
     branch = heads.get("head")
     return msgspec.structs.replace(
-        told,
+        tested,
         commit=heads.get("oid"),
         sources=_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
         branch=None if branch == _DETACHED else branch,
@@ -43,10 +43,12 @@ def with_git_state(told: Revision, folder: Path) -> Revision:
 
 
 def _git(folder: Path, *arguments: str) -> str:
-    """What it says; nothing where there is no git, or no repository."""
+    """Returns git's output, or an empty string if there is no git or no repository."""
     command = ["git", "--no-optional-locks", "-C", str(folder), *arguments]
     try:
-        said = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_TIMEOUT_S, check=True)
+        result = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_TIMEOUT_S, check=True
+        )
     except (OSError, subprocess.SubprocessError):
         return ""
-    return said.stdout.decode("utf-8", "replace")
+    return result.stdout.decode("utf-8", "replace")

@@ -1,12 +1,12 @@
-"""Scripts: a run's timeline in a file, instead of faults that are drawn and operations that are generated.
+"""Scripted schedules: faults and operations from a file, instead of random ones.
 
-    timeline.py  what a script is: faults with their times, and operations with theirs
-    reading.py   from TOML, with the place of every mistake
-    writing.py   to TOML
-    replay.py    from a recorded history: what happened in a run, so that it can be played again
+    timeline.py      the data model
+    reading.py       parses and validates TOML
+    writing.py       writes TOML
+    from_history.py  extracts a script from a recorded run
 
-The format is in docs/guides/schedules.md. Faults go to the nemesis as commands, like those of a drawn schedule;
-`harness.generator.play` plays the operations.
+docs/guides/schedules.md describes the format. Faults go to the nemesis as commands, and `harness.generator.play` issues
+the operations.
 """
 
 from raftstorm.harness.script.from_history import script_from_history

@@ -1,5 +1,4 @@
-"""The version of a schedule's format. It is in a comment, which every version accepts and which people may leave
-out."""
+"""The format version of schedule files. It is stored in an optional comment, so that every release can parse it."""
 
 from __future__ import annotations
 
@@ -12,8 +11,7 @@ from raftstorm.harness.toml_file import TomlFile
 from raftstorm.results.formats import why_unread
 
 FORMAT: Final = 1
-"""Of schedules (results/formats.py)."""
-_SAID: Final = re.compile(
+_FORMAT_COMMENT: Final = re.compile(
     r"(?:[ \t]*+(?:#[^\n]*+)?+\n)*?"  # blank lines and other comments
     r"# A schedule of format (?P<number>\d{1,9}), written by raftstorm (?P<writer>\S+)"
 )
@@ -26,6 +24,6 @@ def format_comment() -> str:
 
 def check_format(file: TomlFile) -> None:
     """Raises BadInput for a schedule that only a newer version can read."""
-    found = _SAID.match(file.text)
-    if found and (why := why_unread(str(file), int(found["number"]), FORMAT, found["writer"])):
-        raise BadInput(why)
+    found = _FORMAT_COMMENT.match(file.text)
+    if found and (reason := why_unread(str(file), int(found["number"]), FORMAT, found["writer"])):
+        raise BadInput(reason)

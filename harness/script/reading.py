@@ -1,6 +1,4 @@
-"""Scripts from TOML files. Every mistake is reported in one sentence, with its place in the file, before anything is
-started.
-"""
+"""Parses and validates schedule files. Each error names its position in the file."""
 
 from __future__ import annotations
 
@@ -25,7 +23,7 @@ from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedC
 from raftstorm.harness.toml_file import TomlFile, ended, read_toml
 
 MAX_MB: Final = 64
-"""For a schedule: one from a long run has all of its operations."""
+"""The size limit is generous because a schedule may contain every operation of a long run."""
 _TABLES: Final = ("fault", "operation", "load", "note")
 _TIMES: Final = ("at", "for", "until")
 _OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
@@ -33,14 +31,14 @@ _OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
 
 @dataclass(frozen=True)
 class Bounds:
-    """The run that a script has to fit."""
+    """The properties of a run that a schedule is validated against."""
 
     nodes: tuple[str, ...]
     time_limit_s: float
     owned: Callable[[Invocation], bool] = lambda invocation: True
     """Whether an operation belongs to one of the workloads."""
     read_mode: str = "linearizable"
-    """For reads that name no mode."""
+    """The default for reads that specify no mode."""
 
 
 @dataclass(frozen=True)
@@ -53,12 +51,12 @@ class _Heading:
     def __str__(self) -> str:
         return self.words
 
-    def error(self, why: str) -> BadInput:
-        return self.file.error(self.words, why)
+    def error(self, reason: str) -> BadInput:
+        return self.file.error(self.words, reason)
 
 
 @contextmanager
-def _told_with(heading: _Heading) -> Iterator[None]:
+def _errors_at(heading: _Heading) -> Iterator[None]:
     try:
         yield
     except BadInput as error:
@@ -66,7 +64,7 @@ def _told_with(heading: _Heading) -> Iterator[None]:
 
 
 def read_script(path: str, bounds: Bounds) -> Script:
-    """Raises BadInput."""
+    """Reads a schedule file. Raises BadInput if it is invalid."""
     tables, headings = _tables(path)
     faults = [_fault(table, heading, bounds) for table, heading in zip(tables["fault"], headings["fault"], strict=True)]
     _check_overlaps(faults, headings["fault"], bounds.nodes)
@@ -74,7 +72,7 @@ def read_script(path: str, bounds: Bounds) -> Script:
         _operation(table, heading, bounds)
         for table, heading in zip(tables["operation"], headings["operation"], strict=True)
     ]
-    said = [
+    timed = [
         read(table, heading, bounds)
         for name, read in (("load", _load), ("note", _note))
         for table, heading in zip(tables[name], headings[name], strict=True)
@@ -82,7 +80,7 @@ def read_script(path: str, bounds: Bounds) -> Script:
     return Script(
         tuple(faults),
         tuple(sorted(operations, key=lambda operation: operation.time)),
-        tuple(sorted(said, key=lambda said: said.at_s)),
+        tuple(sorted(timed, key=lambda timed: timed.at_s)),
     )
 
 
@@ -103,20 +101,22 @@ def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[
 
 
 def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> ScriptedFault:
-    with _told_with(heading):
+    with _errors_at(heading):
         name = table.get("kind")
         if not isinstance(name, str):
             raise BadInput("it has no 'kind'")
         kind: FaultKind = plugins.load("fault", name)
         at_s, until_s = _span(table, bounds)
         details = {key: value for key, value in table.items() if key not in (*_TIMES, "kind", "variant")}
-        variant, exact = _what(table.get("variant"), details, kind)
+        variant, exact = _variant_or_details(table.get("variant"), details, kind)
         check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
     return ScriptedFault(at_s, until_s, name, variant, exact)
 
 
-def _what(variant: Any, details: dict[str, Any], kind: FaultKind) -> tuple[str | None, dict[str, Any] | None]:
-    """A variant, or exact details."""
+def _variant_or_details(
+    variant: Any, details: dict[str, Any], kind: FaultKind
+) -> tuple[str | None, dict[str, Any] | None]:
+    """Returns either the variant or the exact details of a fault; the other is None."""
     if variant is None and not details:
         raise BadInput(f"it needs a 'variant' ({', '.join(kind.variants)}), or details of what to hit")
     if variant is None:
@@ -155,9 +155,11 @@ def _check_overlaps(faults: Sequence[ScriptedFault], headings: Sequence[_Heading
     held: dict[str, list[tuple[ScriptedFault, _Heading]]] = defaultdict(list)
     for fault, heading in sorted(zip(faults, headings, strict=True), key=lambda pair: pair[0].at_s):
         for node in _held(fault, nodes):
-            for other, there in held[node]:
+            for other, other_heading in held[node]:
                 if fault.at_s < other.until_s:
-                    raise heading.error(f"{node} is held until {other.until_s:g} s by the {other.kind} of {there}")
+                    raise heading.error(
+                        f"{node} is held until {other.until_s:g} s by the {other.kind} of {other_heading}"
+                    )
             held[node].append((fault, heading))
 
 
@@ -167,7 +169,7 @@ def _held(fault: ScriptedFault, nodes: Sequence[str]) -> Sequence[str]:
         return ()
     try:
         return kind.exact(fault.exact, View(tuple(nodes))).targets
-    except NoTarget:  # nobody knows yet which node has a role
+    except NoTarget:  # roles are resolved only during the run
         return ()
 
 
@@ -175,23 +177,23 @@ def _held(fault: ScriptedFault, nodes: Sequence[str]) -> Sequence[str]:
 
 
 def _load(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedCommand:
-    with _told_with(heading):
+    with _errors_at(heading):
         check_names(table, ("at", "per_second"), "a load")
         rate = table.get("per_second")
         if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MOST_LOAD):
             raise BadInput(f"'per_second' takes operations a second, 0 for none, or \"{MAX}\", not {rate!r}")
-        return TimedCommand(_moment(table, bounds), Load(None if isinstance(rate, str) else rate))
+        return TimedCommand(_start_time(table, bounds), Load(None if isinstance(rate, str) else rate))
 
 
 def _note(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedCommand:
-    with _told_with(heading):
+    with _errors_at(heading):
         check_names(table, ("at", "text"), "a note")
         if not isinstance(table.get("text"), str):
             raise BadInput("it has no 'text'")
-        return TimedCommand(_moment(table, bounds), Note(table["text"]))
+        return TimedCommand(_start_time(table, bounds), Note(table["text"]))
 
 
-def _moment(table: Mapping[str, Any], bounds: Bounds) -> float:
+def _start_time(table: Mapping[str, Any], bounds: Bounds) -> float:
     at_s = _time(table, "at")
     if at_s >= bounds.time_limit_s:
         raise BadInput(f"it comes at {at_s:g} s, but the main phase ends at {bounds.time_limit_s:g} s (--time-limit)")
@@ -202,9 +204,9 @@ def _moment(table: Mapping[str, Any], bounds: Bounds) -> float:
 
 
 def _operation(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Invocation:
-    with _told_with(heading):
+    with _errors_at(heading):
         check_names(table, _OPERATION, "an operation")
-        at_s = _moment(table, bounds)
+        at_s = _start_time(table, bounds)
         f, key = table.get("f"), table.get("key")
         if not isinstance(f, str):
             raise BadInput("it has no 'f', like \"write\"")
@@ -219,7 +221,7 @@ def _operation(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> I
             process=_process(table),
         )
         if not bounds.owned(invocation):
-            raise BadInput(f"no workload of this run has operations on {_about(invocation)}")
+            raise BadInput(f"no workload of this run has operations on {_describe_target(invocation)}")
     return invocation
 
 
@@ -272,5 +274,5 @@ def _is_transaction(value: Any) -> bool:
     )
 
 
-def _about(invocation: Invocation) -> str:
+def _describe_target(invocation: Invocation) -> str:
     return f"the key {invocation.key!r}" if invocation.key is not None else f"what this {invocation.f} is about"

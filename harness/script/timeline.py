@@ -1,4 +1,4 @@
-"""What a script is."""
+"""The data model of a scripted schedule."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ from raftstorm.harness.nemesis.schedule import Timed
 
 @dataclass(frozen=True)
 class ScriptedFault:
-    """`at_s` < `until_s`, seconds since the main phase began. Either a variant, whose targets are chosen when it
-    begins, or exact details (FaultKind.exact)."""
+    """A fault that lasts from `at_s` to `until_s`, in seconds since the start of the main phase.
+
+    It has either a variant, which picks its targets when it starts, or exact details (`FaultKind.exact`).
+    """
 
     at_s: float
     until_s: float
@@ -22,11 +24,11 @@ class ScriptedFault:
     variant: str | None = None
     exact: Mapping[str, Any] | None = None
     note: str = ""
-    """A comment in the file, for people."""
+    """Written to the file as a comment."""
 
 
 MAX: Final = "max"
-"""In a file, the load of clients that do as much as they can."""
+"""How schedule files spell an unlimited request rate."""
 
 
 @dataclass(frozen=True)
@@ -48,7 +50,7 @@ class Script:
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """The kinds of fault that there are, sorted."""
+        """The fault kinds in the script, sorted."""
         return tuple(sorted({fault.kind for fault in self.faults}))
 
     def commands(self) -> list[Timed]:
@@ -59,7 +61,7 @@ class Script:
             for number, fault in enumerate(ordered, start=1)
             for timed in (Timed(fault.at_s, _begin(f"f{number}", fault)), Timed(fault.until_s, End(f"f{number}")))
         ]
-        commands += [Timed(said.at_s, said.command) for said in self.timed_commands]
+        commands += [Timed(entry.at_s, entry.command) for entry in self.timed_commands]
         return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Begin)))
 
 

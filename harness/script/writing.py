@@ -1,4 +1,4 @@
-"""Scripts into TOML files, as reading.py reads them."""
+"""Writes a script as a TOML schedule file."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedC
 
 
 def write_script(script: Script, *, head: Iterable[str] = ()) -> str:
-    """The text of a file. `head`: lines of comment above the faults."""
+    """Returns the script as TOML, with the lines of `head` as a leading comment."""
     parts = [f"# {_one_line(line)}\n" for line in (*head, format_comment())]
     parts += ["\n" + "".join(_fault_lines(fault)) for fault in script.faults]
-    parts += ["\n" + "".join(_said_lines(said)) for said in script.timed_commands]
+    parts += ["\n" + "".join(_command_lines(entry)) for entry in script.timed_commands]
     parts += ["\n" + "".join(_operation_lines(operation)) for operation in script.operations]
     return "".join(parts)
 
@@ -36,10 +36,10 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
         yield f"{name} = {toml(value)}\n"
 
 
-def _said_lines(said: TimedCommand) -> Iterator[str]:
-    command = said.command
+def _command_lines(entry: TimedCommand) -> Iterator[str]:
+    command = entry.command
     yield "[[load]]\n" if isinstance(command, Load) else "[[note]]\n"
-    yield f"at = {seconds_text(round(said.at_s * NS))}\n"
+    yield f"at = {seconds_text(round(entry.at_s * NS))}\n"
     if isinstance(command, Note):
         yield f"text = {toml(command.text)}\n"
     else:
@@ -80,7 +80,7 @@ def seconds_text(nanoseconds: int) -> str:
 
 
 def toml(value: Any) -> str:
-    """A value without nulls in it, on one line."""
+    """Formats a value as inline TOML. It must not contain None."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):

@@ -120,7 +120,7 @@ def test_each_of_several_read_modes_is_judged_by_its_own_promise(
 def test_a_read_mode_that_there_is_not(capsys: pytest.CaptureFixture[str]) -> None:
     code, _, err = checked(capsys, several_modes("stale").replace("sequential", "eventual"))
     assert code == 3
-    assert "asked for as eventual: there are linearizable, lease, sequential, stale." in err
+    assert "unknown read mode eventual: choose from linearizable, lease, sequential, stale." in err
 
 
 def test_the_object_for_programs(capsys: pytest.CaptureFixture[str]) -> None:

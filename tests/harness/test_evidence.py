@@ -115,8 +115,8 @@ def test_what_is_missing_is_named(folder: RunFolder, file: str, harm: Callable[[
 @pytest.mark.parametrize(
     ("member", "named"),
     [
-        ("simulation", "run.json does not hold what the simulator saw"),
-        ("run_seconds", "the run has not come to its end"),
+        ("simulation", "run.json does not contain the simulator's results"),
+        ("run_seconds", "the run did not finish"),
     ],
 )
 def test_what_run_json_lost(folder: RunFolder, member: str, named: str) -> None:
@@ -149,7 +149,7 @@ def test_the_command_tells_what_the_rest_proves(
 def test_a_run_that_never_began(tmp_path: Path) -> None:
     folder = RunFolder(tmp_path)
     folder.save_run({"phases": [], "trouble": "No engine answers."})
-    with pytest.raises(BadInput, match=r"never began, so there is nothing to judge: No engine answers\."):
+    with pytest.raises(BadInput, match=r"never started, so there is nothing to check: No engine answers\."):
         check_run(folder)
 
 

@@ -21,8 +21,8 @@ needs_etcd = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is no
 @pytest.mark.parametrize(
     ("options", "sentence"),
     [
-        ({"system": "raft"}, "--system raft takes none (give --node-source)."),
-        ({"cluster": "sim"}, "--system raft takes none (give --node-source)."),
+        ({"system": "raft"}, "--system raft does not support --server (give --node-source)."),
+        ({"cluster": "sim"}, "--system raft does not support --server (give --node-source)."),
         ({"system": "etcd", "server": "nowhere"}, "The server nowhere cannot be read: No such file or directory."),
         ({"system": "etcd", "server": "."}, "The server . cannot be read: Is a directory."),
         ({"system": "etcd"}, "is not a program: give the executable itself, not an archive of it."),

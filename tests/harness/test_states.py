@@ -31,7 +31,7 @@ def held(applied: int, revision: int) -> dict[str, Held]:
         ),
         ([held(9, 5), held(8, 4), held(9, 5)], Verdict.UNKNOWN, "the store within 10 s: n1 9, n2 8, n3 9"),
         ([held(9, 5), held(8, 4), held(9, 4)], Verdict.INVALID, "n1 has revision 5; n3 has revision 4"),
-        ([held(9, 5), None, held(9, 5)], Verdict.UNKNOWN, "n2 did not tell its state"),
+        ([held(9, 5), None, held(9, 5)], Verdict.UNKNOWN, "n2 did not report its state"),
         ([held(9, 5), None, held(9, 4)], Verdict.INVALID, "n1 has revision 5; n3 has revision 4"),
         ([held(9, 5), {}, held(9, 5)], Verdict.UNKNOWN, "n1 9, n2 nothing, n3 9"),
     ],

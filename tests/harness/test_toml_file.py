@@ -76,5 +76,5 @@ def test_an_option_of_the_wrong_kind_is_told_with_its_file(tmp_path: Path) -> No
     with pytest.raises(BadInput) as raised:
         load_file(str(path))
     assert (
-        str(raised.value) == f"The experiment {path} does not fit: 'seed' takes a whole number, and was given a number."
+        str(raised.value) == f"The experiment {path} is invalid: 'seed' takes a whole number, and was given a number."
     )

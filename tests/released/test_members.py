@@ -19,7 +19,7 @@ NEW = {"of a later version": [{"a": None}]}
 OPTIONAL_HISTORY_FIELDS = ("node", "error", "log_index", "min_index", "session", "evidence")
 """History fields that the register checkers do not need."""
 REQUIRED_FIELDS = {
-    "run_seconds": "has not come to its end",
+    "run_seconds": "did not finish",
     "simulation": "what the simulator saw",
     "options": "not hold the options",
 }

@@ -1,4 +1,4 @@
-"""How long checkers may take, and how many processes judge keys."""
+"""Time limits for checkers, and the process pool that checks keys in parallel."""
 
 from __future__ import annotations
 
@@ -24,18 +24,17 @@ TIME_LIMIT_S: Final = 300.0
 PARALLEL_FROM: Final = 50_000
 """With fewer operations, starting processes costs more time than it saves."""
 SAMPLE_THRESHOLD: Final = 1_000
-"""With more keys, the FIRST are judged here before any is handed to another process."""
+"""With at least this many keys, the first SAMPLE_SIZE are timed in this process before the pool is used."""
 SAMPLE_SIZE: Final = 100
 MIN_PARALLEL_KEY_S: Final = 0.002
-"""If a key takes longer on average, handing it to another process pays."""
+"""Sending keys to another process pays off only if the average key takes longer than this."""
 CHUNKS_PER_PROCESS: Final = 16
 """Each process gets its keys in this many parts, so that all processes finish at about the same time."""
 
 
 @dataclass(frozen=True)
 class Deadline:
-    """Seconds left until a moment of the monotonic clock, which all processes of this machine share. It is an object,
-    not a closure, because it is sent to other processes."""
+    """Returns the seconds left until a monotonic time. A class rather than a closure, so that it can be pickled."""
 
     at_s: float
 
@@ -45,13 +44,13 @@ class Deadline:
 
 @dataclass
 class KeyProgress:
-    """Progress: how many of the keys have been judged."""
+    """How many keys have been checked so far."""
 
     done: int = 0
     of: int = 0
 
     def words(self) -> str:
-        """Empty if there is only one key."""
+        """Returns the progress as text, or an empty string if there is only one key."""
         return f"{self.done:,} of {self.of:,} keys" if self.of > 1 else ""
 
 
@@ -60,55 +59,60 @@ KEY_PROGRESS: Final = KeyProgress()
 
 @contextmanager
 def budgets(time_limit_s: float, operations: int, jobs: int | None = None) -> Iterator[Budgets]:
-    """Budgets of `time_limit_s` seconds each, counted from their creation. `jobs`: how many processes judge keys; None:
-    one for each processor, if there are enough operations to make that worthwhile."""
-    _at_work(0, 0)
+    """Yields a factory for budgets that each expire `time_limit_s` after their creation.
+
+    `jobs` is the number of checking processes. By default, large histories get one per available CPU.
+    """
+    _set_progress(0, 0)
     if jobs is None:
-        jobs = 1 if operations < PARALLEL_FROM else os.cpu_count() or 1
+        jobs = 1 if operations < PARALLEL_FROM else available_cpus()
     if jobs == 1:
-        yield lambda: Budget(Deadline(time.monotonic() + time_limit_s), _map_here, _at_work)
+        yield lambda: Budget(Deadline(time.monotonic() + time_limit_s), _map_serial, _set_progress)
         return
     from concurrent.futures import ProcessPoolExecutor
     from multiprocessing import get_context
 
-    _start_helper()
-    with ProcessPoolExecutor(jobs, mp_context=get_context("forkserver"), initializer=_end_with_parent) as pool:
-        spread = partial(_spread, pool, jobs)
-        yield lambda: Budget(Deadline(time.monotonic() + time_limit_s), spread, _at_work)
+    _start_resource_tracker()
+    with ProcessPoolExecutor(jobs, mp_context=get_context("forkserver"), initializer=_exit_with_parent) as pool:
+        map_keys = partial(_map_parallel, pool, jobs)
+        yield lambda: Budget(Deadline(time.monotonic() + time_limit_s), map_keys, _set_progress)
 
 
-def _map_here(function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
+def available_cpus() -> int:
+    """Returns the number of CPUs that this process may run on."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def _map_serial(function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
     items = list(items)
-    return _counted(map(function, items), len(items))
+    return _with_progress(map(function, items), len(items))
 
 
-def _spread(pool: Executor, jobs: int, function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
-    """Distributes keys over the processes of a pool. Handing over a key takes as long as judging a short one, so if
-    there are many, the first ones show whether it pays."""
+def _map_parallel(pool: Executor, jobs: int, function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
+    """Maps over keys in the pool, unless a sample shows that they are quicker to check than to send."""
     items = list(items)
-    first = items[:SAMPLE_SIZE] if len(items) >= SAMPLE_THRESHOLD else []
+    sample = items[:SAMPLE_SIZE] if len(items) >= SAMPLE_THRESHOLD else []
     began = time.monotonic()
-    answers = [function(item) for item in first]
-    rest = items[len(first) :]
-    if first and time.monotonic() - began < MIN_PARALLEL_KEY_S * len(first):
-        return _counted(chain(answers, map(function, rest)), len(items))
-    some = max(1, len(rest) // (CHUNKS_PER_PROCESS * jobs))
-    return _counted(chain(answers, pool.map(function, rest, chunksize=some)), len(items))
+    results = [function(item) for item in sample]
+    rest = items[len(sample) :]
+    if sample and time.monotonic() - began < MIN_PARALLEL_KEY_S * len(sample):
+        return _with_progress(chain(results, map(function, rest)), len(items))
+    chunk_size = max(1, len(rest) // (CHUNKS_PER_PROCESS * jobs))
+    return _with_progress(chain(results, pool.map(function, rest, chunksize=chunk_size)), len(items))
 
 
-def _at_work(done: int, of: int) -> None:
+def _set_progress(done: int, of: int) -> None:
     KEY_PROGRESS.done, KEY_PROGRESS.of = done, of
 
 
-def _counted(answers: Iterable[Any], of: int) -> Iterator[Any]:
+def _with_progress(results: Iterable[Any], of: int) -> Iterator[Any]:
     KEY_PROGRESS.of = of
-    for KEY_PROGRESS.done, answer in enumerate(answers, start=1):
-        yield answer
+    for KEY_PROGRESS.done, result in enumerate(results, start=1):
+        yield result
 
 
-def _start_helper() -> None:
-    """Starts the process that cleans up what a pool has shared. It would print a warning about doing so after a check
-    was killed, as if something were wrong. (Warnings are ignored by how they begin.)"""
+def _start_resource_tracker() -> None:
+    """Starts multiprocessing's resource tracker without the misleading warning it prints after a killed check."""
     from multiprocessing import resource_tracker
 
     sys.warnoptions.append("ignore:resource_tracker:UserWarning")
@@ -118,9 +122,11 @@ def _start_helper() -> None:
         sys.warnoptions.pop()
 
 
-def _end_with_parent() -> None:
-    """Makes a judging process end as soon as its parent is gone, for whatever reason. Otherwise it would wait for more
-    work forever. When the last of them ends, so do the server that forked them and its helper."""
+def _exit_with_parent() -> None:
+    """Makes a worker exit when its parent dies; otherwise it would wait for work forever.
+
+    The fork server and the resource tracker exit with the last worker.
+    """
     import threading
     from multiprocessing import parent_process
 

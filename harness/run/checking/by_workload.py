@@ -1,4 +1,4 @@
-"""Judges a history of ours without its run folder: each key by the workload that it belongs to."""
+"""Checks a raftstorm history file without its run directory, using the workload that owns each key."""
 
 from __future__ import annotations
 
@@ -30,30 +30,29 @@ def check_by_workload(source: str, history: History, time_limit_s: float, jobs: 
 
 
 def _by_workload(workload: Workload, history: History, budget: Budgets) -> Iterator[Result]:
-    """Each read mode makes its own promise, so its reads are judged separately, together with all writes."""
+    """Checks the reads of each mode separately, together with all writes, since each mode has its own guarantee."""
     modes = _read_modes(workload, history)
     for mode in modes:
-        shown = history if len(modes) == 1 else filter_history(history, partial(_without_other_reads, mode))
-        for result in workload_results([workload], Experiment(read_mode=mode), Recording(shown), budget):
+        subset = history if len(modes) == 1 else filter_history(history, partial(_without_other_reads, mode))
+        for result in workload_results([workload], Experiment(read_mode=mode), Recording(subset), budget):
             if len(modes) > 1:
                 result.checker = f"{result.checker} ({mode or 'unnamed'} reads)"
             yield result
 
 
 def _read_modes(workload: Workload, history: History) -> list[str | None]:
-    """The modes of the reads, as far as the history has them: None for reads without a mode, and if there are no reads.
-    Raises BadInput for an unknown mode."""
+    """Returns the read modes in the history; None stands for reads without a mode, or for no reads at all."""
     own = [operation for operation in history.operations if workload.owns(operation)]
     named = {operation.invoke.read for operation in own if operation.invoke.read is not None}
     if not named <= {*READ_MODES}:
         raise BadInput(
-            f"The reads of {workload.name} were asked for as {', '.join(sorted(named - {*READ_MODES}))}: "
-            f"there are {', '.join(READ_MODES)}."
+            f"The reads of {workload.name} use the unknown read mode {', '.join(sorted(named - {*READ_MODES}))}: "
+            f"choose from {', '.join(READ_MODES)}."
         )
     unnamed = any(operation.f in READS and operation.invoke.read is None for operation in own)
     return [*([None] if unnamed or not named else []), *sorted(named)]
 
 
 def _without_other_reads(mode: str | None, operation: Operation) -> bool:
-    asked = operation.invoke.read
-    return asked == mode or (asked is None and operation.f not in READS)
+    requested = operation.invoke.read
+    return requested == mode or (requested is None and operation.f not in READS)

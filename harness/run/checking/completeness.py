@@ -1,9 +1,8 @@
-"""Compares what a run left behind with what it should have left: a run with missing evidence cannot be valid.
+"""Detects missing or truncated files in a run directory. A run with missing evidence cannot be valid.
 
-When a run ends, run.json notes the length of each file that judging reads (`evidence`: a path in the run folder ->
-bytes, null for what could not be collected). If a file is missing or shorter when the run is judged, the run is
-unknown, and the reason names the file. Runs without these notes are checked against the rest of run.json: the nodes,
-and when the run ended.
+When a run ends, `evidence` in run.json records the size of each file that checkers read, or null if it could not be
+collected. A file that is later missing or shorter makes the verdict unknown. Older runs without these sizes are checked
+against their node list and end time.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ NEWLINE: Final = 1
 
 
 class Phase(msgspec.Struct):
-    """`end` is missing if the phase is still going on, or if the run was killed during it."""
+    """One phase of a run. `end` is None if it is still in progress or the run was killed during it."""
 
     name: str
     begin: int
@@ -45,9 +44,11 @@ class NodeMetadata(msgspec.Struct):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Something that the simulator itself saw. `kind`: safety, promise or liveness (docs/internals/simulation.md).
-    `rule`: the lasting name of what was broken (version 0.1.0 had none). `details`: the node, and the terms and indexes
-    that tell how."""
+    """An invariant violation that the simulator observed.
+
+    `kind` is "safety", "promise" or "liveness". `rule` is the invariant's stable id, empty in the oldest runs.
+    `details` holds the node, terms and indexes involved.
+    """
 
     kind: str
     text: str
@@ -57,26 +58,26 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 class SimulationMetadata(msgspec.Struct):
-    """What the simulator saw at the nodes: the part that judging reads."""
+    """The fields of `simulation` in run.json that checking needs."""
 
     findings: list[Finding]
     steps: int = 0
 
 
 class RunMetadata(msgspec.Struct):
-    """What run.json says about the course of the run."""
+    """The fields of run.json that describe how the run went."""
 
     options: Any = None
     phases: list[Phase] = []
     nodes: list[NodeMetadata] = []
     run_seconds: float | None = None
-    """None if it was killed, or is still going on."""
+    """None if the run was killed or is still in progress."""
     trouble: str | None = None
     interrupted: Interrupted | None = None
     evidence: dict[str, int | None] | None = None
     simulation: SimulationMetadata | None = None
     states: dict[str, dict[str, Held] | None] | None = None
-    """What each node held at the end, where the system tells."""
+    """Each node's final state, if the system reports it."""
 
     def phase(self, name: str) -> Phase | None:
         """The last phase of that name, if it has ended."""
@@ -84,7 +85,7 @@ class RunMetadata(msgspec.Struct):
 
 
 def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:
-    """Raises BadInput."""
+    """Parses the content of run.json. Raises BadInput if it is malformed."""
     try:
         return msgspec.convert(run, RunMetadata)
     except msgspec.ValidationError as error:
@@ -92,17 +93,19 @@ def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:
 
 
 def file_sizes(folder: RunFolder, files: Iterable[str]) -> dict[str, int | None]:
-    """For run.json. `files`: paths in the folder."""
+    """Returns the size of each of these files in the run directory, or None for a missing one."""
     paths = {file: folder.path / file for file in files}
     return {file: path.stat().st_size if path.is_file() else None for file, path in paths.items()}
 
 
 def check_completeness(
-    folder: RunFolder, facts: RunMetadata, cluster: str, recording: Recording, damage: str | None = None
+    folder: RunFolder, metadata: RunMetadata, cluster: str, recording: Recording, damage: str | None = None
 ) -> Result | None:
-    """Unknown, with the names of everything that is missing; None if nothing is. `cluster`: where the nodes were.
-    `damage`: why the history could not be read, and was left out."""
-    gaps = [*_gaps(folder, facts, cluster, recording, damage)]
+    """Returns an unknown result that lists the missing evidence, or None if the run is complete.
+
+    `damage` is the reason why the history could not be parsed, if any.
+    """
+    gaps = [*_gaps(folder, metadata, cluster, recording, damage)]
     if not gaps:
         return None
     return Result(
@@ -114,62 +117,61 @@ def check_completeness(
 
 
 def _gaps(
-    folder: RunFolder, facts: RunMetadata, cluster: str, recording: Recording, damage: str | None
+    folder: RunFolder, metadata: RunMetadata, cluster: str, recording: Recording, damage: str | None
 ) -> Iterator[str]:
     if damage is not None:
         yield damage
-    if facts.run_seconds is None:
-        yield "the run has not come to its end"
-    if facts.options is None:
-        yield "run.json does not hold the options"
-    if cluster == "sim" and facts.simulation is None:
-        yield "run.json does not hold what the simulator saw"
+    if metadata.run_seconds is None:
+        yield "the run did not finish"
+    if metadata.options is None:
+        yield "run.json does not contain the options"
+    if cluster == "sim" and metadata.simulation is None:
+        yield "run.json does not contain the simulator's results"
     if recording.history.cut:
         yield f"the last line of {HISTORY} is cut off"
     if not folder.history_path.is_file():
         yield f"{HISTORY} is missing"
-    if facts.evidence is not None:
-        yield from _shorter(folder, facts.evidence)
+    if metadata.evidence is not None:
+        yield from _truncated_files(folder, metadata.evidence)
         return
-    if folder.history_path.is_file() and damage is None and facts.trouble is None:
-        yield from _history_ends(facts, recording)
-    yield from _nodes(facts, recording)
+    if folder.history_path.is_file() and damage is None and metadata.trouble is None:
+        yield from _truncated_history(metadata, recording)
+    yield from _missing_node_files(metadata, recording)
     if cluster != "ssh":  # each host has a monotonic clock of its own
-        yield from _traces_end(recording)
+        yield from _truncated_traces(recording)
 
 
-def _shorter(folder: RunFolder, known: Mapping[str, int | None]) -> Iterator[str]:
-    for file, now in file_sizes(folder, known).items():
-        was = known[file]
-        if now is None and file != HISTORY:
-            yield f"{file} is missing" if was is not None else f"{file} could not be collected"
-        elif now is not None and was is not None and now < was - NEWLINE:
-            yield f"{file} holds {now:,} of {was:,} bytes"
+def _truncated_files(folder: RunFolder, known: Mapping[str, int | None]) -> Iterator[str]:
+    for file, size in file_sizes(folder, known).items():
+        expected = known[file]
+        if size is None and file != HISTORY:
+            yield f"{file} is missing" if expected is not None else f"{file} could not be collected"
+        elif size is not None and expected is not None and size < expected - NEWLINE:
+            yield f"{file} holds {size:,} of {expected:,} bytes"
 
 
-def _history_ends(facts: RunMetadata, recording: Recording) -> Iterator[str]:
-    """Healing is an event of its own, and everything that began was completed."""
-    history, healing = recording.history, facts.phase("healing")
+def _truncated_history(metadata: RunMetadata, recording: Recording) -> Iterator[str]:
+    """Detects a truncated history: a complete one includes the healing event and completes every operation."""
+    history, healing = recording.history, metadata.phase("healing")
     if healing is None:
         return
     if not any(event.time >= healing.begin for event in history.nemesis):
         last_s = history.events[-1].time / NS if history.events else 0.0
-        yield f"{HISTORY} ends at {last_s:.3f} s of {facts.run_seconds or 0.0:.3f} s"
+        yield f"{HISTORY} ends at {last_s:.3f} s of {metadata.run_seconds or 0.0:.3f} s"
     elif any(operation.completion is None for operation in history.operations):
         yield f"{HISTORY} ends before the last operations were answered"
 
 
-def _nodes(facts: RunMetadata, recording: Recording) -> Iterator[str]:
-    """If some nodes left a file, all must have. If none did although there should be one, the system's own checkers
-    notice."""
-    for node in [node.name for node in facts.nodes]:
+def _missing_node_files(metadata: RunMetadata, recording: Recording) -> Iterator[str]:
+    """Reports files that only some nodes have. The system's own checkers notice a file that all nodes lack."""
+    for node in [node.name for node in metadata.nodes]:
         if any(recording.traces.values()) and not recording.traces.get(node):
             yield f"nodes/{node}/{TRACE} is missing"
         if recording.logs and node not in recording.logs:
             yield f"nodes/{node}/{LOG} is missing"
 
 
-def _traces_end(recording: Recording) -> Iterator[str]:
+def _truncated_traces(recording: Recording) -> Iterator[str]:
     ends = {node: trace[-1].get("mono") for node, trace in recording.traces.items() if trace}
     known = {node: end for node, end in ends.items() if isinstance(end, int)}
     latest = max(known.values(), default=0)

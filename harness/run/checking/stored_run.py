@@ -1,9 +1,8 @@
-"""Judging a run: from a run folder to verdict.json, report.html and junit.xml.
+"""Checks a run directory and writes verdict.json, report.html and junit.xml.
 
-New and stored runs are judged by the same code, only from what is on disk: the experiment (run.json), the history, and
-the nodes' logs and traces. Each workload's checkers see that workload's operations. The system's checkers judge what
-its nodes wrote (was there one leader in each term, did the state machines agree, did a server fail by itself). Others
-judge every run: were the faults real, did a client fail by itself, how much was served.
+New and old runs are checked alike, using only what is on disk. Each workload's checkers see that workload's operations.
+The system's checkers read the nodes' logs and traces. Common checkers cover fault effectiveness, client exceptions and
+availability.
 """
 
 from __future__ import annotations
@@ -52,32 +51,31 @@ def check_run(
     run: Mapping[str, Any] | None = None,
     checkers: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """Judges a run folder and stores the verdict; returns the object of verdict.json. If that file cannot be written,
-    the object says so (`not_kept`), and the verdict is not lost.
+    """Checks a run, stores the verdict and returns it. If it cannot be stored, its `not_kept` field says why.
 
-    `time_limit_s`: of each checker; None: as in the options of the run. `run`: the content of run.json, also if there
-    was no room to write it. `checkers`: names of additional checkers.
-    Raises StoreError and BadInput if the folder is not a run folder."""
+    `time_limit_s` overrides the run's time limit per checker. `run` is the content of run.json, for callers that could
+    not write it. `checkers` names additional checkers. Raises StoreError or BadInput if `folder` is not a run.
+    """
     began = time.monotonic()
     run = folder.run() if run is None else run
-    facts, experiment = parse_metadata(run), with_checkers(stored_experiment(run), checkers)
-    history, damage = _history(folder, facts)
+    metadata, experiment = parse_metadata(run), with_checkers(stored_experiment(run), checkers)
+    history, damage = _history(folder, metadata)
     recording = Recording(history, folder.traces(), folder.logs(), experiment.nemesis)
-    seen = None if facts.simulation is None else msgspec.to_builtins(facts.simulation)
+    simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
     limit_s = experiment.judge_time_limit if time_limit_s is None else time_limit_s
-    results = run_checkers(experiment, recording, seen, limit_s, jobs)
-    results += [] if facts.states is None else [compare_states(facts.states)]
+    results = run_checkers(experiment, recording, simulation, limit_s, jobs)
+    results += [] if metadata.states is None else [compare_states(metadata.states)]
     results += [
-        *incomplete_run_results(facts.trouble, facts.interrupted),
-        *_evidence(folder, facts, experiment, recording, damage),
+        *incomplete_run_results(metadata.trouble, metadata.interrupted),
+        *_evidence(folder, metadata, experiment, recording, damage),
     ]
     verdict = verdict_object(results, history, experiment.nemesis)
     verdict |= {
         "run": encodable(str(folder.path)),
         "seed": run.get("seed"),
         "phases": run.get("phases", []),
-        "interrupted": msgspec.to_builtins(facts.interrupted),
-        "seconds": round((facts.run_seconds or 0.0) + time.monotonic() - began, 3),
+        "interrupted": msgspec.to_builtins(metadata.interrupted),
+        "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),
     }
     polls = [] if any(recording.traces.values()) else folder.statuses()
     verdict = with_causes(verdict, Evidence.of(history, recording.traces, run, polls, recording.logs))
@@ -90,31 +88,32 @@ def check_run(
     return verdict
 
 
-def _history(folder: RunFolder, facts: RunMetadata) -> tuple[History, str | None]:
-    """The history, and how it is damaged. It is empty if it was lost or damaged: the rest of the run may still show
-    that something broke. Raises BadInput for a run that never began to record one."""
+def _history(folder: RunFolder, metadata: RunMetadata) -> tuple[History, str | None]:
+    """Returns the history and a description of any damage. Raises BadInput if the run never started.
+
+    A lost or damaged history counts as empty, since logs and traces may still reveal a failure.
+    """
     if folder.history_path.exists():
         try:
             return folder.history(), None
         except HistoryError as error:
             return History([]), f"{HISTORY} is damaged: {error}"
-    if any(phase.name == "main" for phase in facts.phases):
+    if any(phase.name == "main" for phase in metadata.phases):
         return History([]), None
-    why = f": {plain(facts.trouble, 600)}" if facts.trouble else "."
-    raise BadInput(f"The run {folder.name} never began, so there is nothing to judge{why}")
+    why = f": {plain(metadata.trouble, 600)}" if metadata.trouble else "."
+    raise BadInput(f"The run {folder.name} never started, so there is nothing to check{why}")
 
 
 def _evidence(
-    folder: RunFolder, facts: RunMetadata, experiment: Experiment, recording: Recording, damage: str | None
+    folder: RunFolder, metadata: RunMetadata, experiment: Experiment, recording: Recording, damage: str | None
 ) -> list[Result]:
-    """A run with missing evidence is not valid."""
-    gaps = check_completeness(folder, facts, experiment.cluster, recording, damage)
+    gaps = check_completeness(folder, metadata, experiment.cluster, recording, damage)
     return [gaps] if gaps else []
 
 
-def incomplete_run_results(trouble: str | None, interrupted: Interrupted | None) -> list[Result]:
+def incomplete_run_results(harness_error: str | None, interrupted: Interrupted | None) -> list[Result]:
     """A run is unknown if the harness itself failed, if it could not be healed, or if it was interrupted."""
-    reasons = filter(None, [trouble, interrupted_words(msgspec.to_builtins(interrupted))])
+    reasons = filter(None, [harness_error, interrupted_words(msgspec.to_builtins(interrupted))])
     reason = "; ".join(reasons)
     return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason)] if reason else []
 
@@ -138,7 +137,7 @@ def run_checkers(
     time_limit_s: float,
     jobs: int | None,
 ) -> list[Result]:
-    """By all checkers of a run. `simulation`: as in run.json, None where there was none."""
+    """Runs all checkers of a run. `simulation` is that section of run.json, or None for real nodes."""
     workloads: list[Workload] = [plugins.load("workload", name) for name in experiment.workload]
     system: System = plugins.load("system", experiment.system)
     common: list[Checker] = [
@@ -161,8 +160,7 @@ def run_checkers(
 
 
 def simulation_result(simulation: Mapping[str, Any]) -> Result:
-    """What the simulator itself saw at the nodes: each of the `findings` is an anomaly. `steps` is how many it
-    judged."""
+    """Converts the simulator's invariant violations into a checker result."""
     anomalies = [
         Anomaly(
             kind=finding["kind"],
@@ -205,10 +203,10 @@ def filter_history(history: History, kind: Callable[[Operation], bool]) -> Histo
 
 
 def own_checkers(experiment: Experiment) -> list[Checker]:
-    """Raises BadInput, with the nearest name, if there is no checker of a name."""
+    """Loads the `--checker` plug-ins, which see the operations of all workloads. Raises BadInput."""
     return [plugins.load("checker", name) for name in experiment.checker]
 
 
 def with_checkers(experiment: Experiment, names: Sequence[str]) -> Experiment:
-    """The same experiment, also judged by these checkers."""
+    """Returns a copy of the experiment with these checkers added."""
     return msgspec.structs.replace(experiment, checker=tuple(dict.fromkeys([*experiment.checker, *names])))

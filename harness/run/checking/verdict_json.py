@@ -1,4 +1,4 @@
-"""The object of verdict.json: the results of all checkers, and counts."""
+"""Builds the content of verdict.json from the checkers' results and the history."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def verdict_object(results: Sequence[Result], history: History, asked_faults: Se
 
 
 def serialize_anomalies(results: Iterable[Result]) -> list[dict[str, Any]]:
-    """Each with its checker."""
+    """Returns all anomalies as JSON objects, each with the name of its checker."""
     return [
         msgspec.to_builtins(anomaly) | {"checker": result.checker} for result in results for anomaly in result.anomalies
     ]

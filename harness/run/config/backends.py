@@ -1,4 +1,4 @@
-"""Places that nodes can be in, and what can be done to them there."""
+"""Which fault capabilities each backend (docker, local, ssh, sim) supports."""
 
 from __future__ import annotations
 
@@ -37,36 +37,36 @@ BACKEND_CAPABILITIES: Final = {
     "ssh": ("network", "processes", "clocks", "packets", "membership", "replacements", "shell"),
     "sim": ("network", "processes", "clocks", "packets", "power", "disks", "membership", "replacements"),
 }
-"""Where nodes can be -> what can be done to them there (fields of harness.cluster.Capabilities)."""
+"""The fields of `Capabilities` that each backend can provide."""
 TCPDUMP_BACKENDS: Final = ("docker", "ssh")
-"""Where what nodes send can be kept: it takes root there, and an address of each node's own."""
+"""Packet capture requires root and a separate address for each node."""
 LIMITED_VARIANTS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "local": {"packets": ("slow", "unsteady", "narrow", "clogged"), "disk": ("bit-flip", "truncate")},
 }
-"""Kinds of which a place can do some variants alone: what their names begin with."""
+"""The supported variant prefixes of fault kinds that a backend supports only in part."""
 
 
 def available_capabilities(cluster: str) -> tuple[str, ...]:
-    """What can be done to nodes there, from here: containers on this machine may lack what some faults need."""
-    lacks: tuple[str, ...] = ()
+    """Returns the backend's capabilities, minus those that this machine cannot support."""
+    missing: tuple[str, ...] = ()
     if cluster == "docker" and fuse.is_missing():
-        lacks = fuse.NEED_IT
+        missing = fuse.NEED_IT
     elif cluster == "local" and frail.why_not():
-        lacks = ("power",)  # files can be damaged without such disks
-    return tuple(name for name in BACKEND_CAPABILITIES[cluster] if name not in lacks)
+        missing = ("power",)  # files can be damaged without such disks
+    return tuple(name for name in BACKEND_CAPABILITIES[cluster] if name not in missing)
 
 
 def unavailable_reason(cluster: str) -> str:
-    """What a place could offer, and does not from here: the end of a sentence."""
+    """Explains why this machine does not support all of the backend's capabilities."""
     return frail.why_not() or "" if cluster == "local" else fuse.MISSING
 
 
 def limited_variants(cluster: str, *, frail_disks: bool) -> Mapping[str, tuple[str, ...]]:
-    """`LIMITED_VARIANTS` of a run. `frail_disks`: its nodes have disks that can fail in every way."""
+    """Returns the backend's `LIMITED_VARIANTS`. With faulty disks, every disk variant is available."""
     shapes = LIMITED_VARIANTS.get(cluster, {})
-    return {kind: words for kind, words in shapes.items() if kind != "disk" or not frail_disks}
+    return {kind: prefixes for kind, prefixes in shapes.items() if kind != "disk" or not frail_disks}
 
 
 def needs_faulty_disks(faults: Sequence[str]) -> bool:
-    """Such disks cost a little, and need privileges."""
+    """Returns whether any of the faults needs FUSE disks, which are slower and require privileges."""
     return any(plugins.load("fault", name).needs in fuse.NEED_IT for name in faults)

@@ -1,10 +1,8 @@
-"""Drift: monotonic clocks of the nodes that run fast or slow, from the beginning of a run to its end.
+"""Chooses and verifies the rates of the nodes' monotonic clocks for `--drift`.
 
-A server process starts under libfaketime with a rate (harness/shell/server.py) that it keeps as long as it lives, and
-so does the next one on that node. docs/internals/how-faults-work.md explains why the rate cannot change while a process
-runs.
-
-The evidence is two readings of the monotonic clock by the process itself, compared with the harness's clock.
+Each server starts under libfaketime with a rate that stays fixed for the whole run, across restarts
+(harness/shell/server.py; docs/internals/how-faults-work.md explains why). The rate is verified by comparing the
+server's own clock readings with the harness's clock.
 """
 
 from __future__ import annotations
@@ -37,11 +35,11 @@ def clock_rates(names: Sequence[str], percent: float, rng: Random) -> dict[str, 
 
 
 class _Reading(NamedTuple):
-    """What the process's clock showed between two readings of the harness's clock. All in nanoseconds."""
+    """A server's clock value, bracketed by two readings of the harness's clock, in nanoseconds."""
 
-    asked: int
-    shown: int
-    answered: int
+    sent: int
+    value: int
+    received: int
 
 
 async def verify_drift(world: World, system: System, nodes: Sequence[Node]) -> Mapping[str, float]:
@@ -52,28 +50,28 @@ async def verify_drift(world: World, system: System, nodes: Sequence[Node]) -> M
 async def _rate(world: World, system: System, node: Node) -> float:
     """Any two readings give a lower and an upper bound for the rate; the further apart they are, the closer the
     bounds."""
-    wanted, last_ns = node.layout.clock_rate, world.now() + int(DEADLINE_S * 1e9)
+    expected, deadline_ns = node.layout.clock_rate, world.now() + int(DEADLINE_S * 1e9)
     readings: list[_Reading] = []
-    least, most = 0.0, inf
-    while most - least > PRECISION * abs(wanted - 1):
-        if world.now() > last_ns:
+    lower, upper = 0.0, inf
+    while upper - lower > PRECISION * abs(expected - 1):
+        if world.now() > deadline_ns:
             raise CannotRun(f"{node.name} did not report within {DEADLINE_S:g} s how fast its monotonic clock runs.")
         await world.sleep(POLL_INTERVAL_S)
         if (reading := await _read(world, system, node)) is not None:
             for earlier in readings:
-                passed = reading.shown - earlier.shown
-                least = max(least, passed / (reading.answered - earlier.asked))
-                most = min(most, passed / (reading.asked - earlier.answered))
+                elapsed = reading.value - earlier.value
+                lower = max(lower, elapsed / (reading.received - earlier.sent))
+                upper = min(upper, elapsed / (reading.sent - earlier.received))
             readings.append(reading)
-    read = round((least + most) / 2, 4)
-    if not least <= wanted <= most:
+    measured = round((lower + upper) / 2, 4)
+    if not lower <= expected <= upper:
         raise CannotRun(
-            f"The monotonic clock of {node.name} runs at {read:g} times the true rate, not {wanted:g} times."
+            f"The monotonic clock of {node.name} runs at {measured:g} times the true rate, not {expected:g} times."
         )
-    return read
+    return measured
 
 
 async def _read(world: World, system: System, node: Node) -> _Reading | None:
-    asked = world.now()
+    sent = world.now()
     status = await system.status(world, node, timeout_s=STATUS_TIMEOUT_S)
-    return None if status is None or status.mono is None else _Reading(asked, status.mono, world.now())
+    return None if status is None or status.mono is None else _Reading(sent, status.mono, world.now())

@@ -23,118 +23,113 @@ from raftstorm.harness.world.streams import Fork, parse_fork
 MAX_PROCESSES: Final = 1000
 DEFAULT_CONCURRENCY: Final = "2n"
 DRIFT_BOUND: Final = 10.0
-"""Percent by which nodes expect their clocks to run apart unless they are told otherwise."""
+"""The clock drift, in percent, that nodes tolerate by default."""
 
 
 class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """The options of `raftstorm run`. A plan's were read and checked (reading.py)."""
+    """The options of `raftstorm run`. `loading.read_plan` validates them and resolves keywords such as "all"."""
 
     workload: tuple[str, ...] = ("register", "follower-reads")
-    """They run together, each with processes of its own. In a plan, names: not "all"."""
+    """Workloads that run concurrently, each with its own client processes."""
     nemesis: tuple[str, ...] = (USUAL,)
-    """Kinds of fault. In a plan, names: not "usual", "all" and "none"."""
+    """Fault kinds, or one of "usual", "all" and "none"."""
     nemesis_interval: float | None = None
-    """Mean seconds between the beginnings of two faults of one kind. None: 5, and more for many kinds."""
+    """Mean seconds between the starts of two faults of one kind. The default is 5, or more with many kinds."""
     schedule: str | None = None
-    """A file with the run's timeline. In a plan, its kinds of fault stand in the place of `nemesis`."""
+    """Path of a schedule file, whose fault kinds replace `nemesis`."""
     schedule_shape: str = "random"
-    """Of a schedule that is drawn (harness.nemesis.schedule.SHAPES)."""
+    """The shape of a random schedule (`harness.nemesis.schedule.SHAPES`)."""
     read_mode: str | None = None
-    """None: each workload's own."""
+    """Overrides each workload's default read mode."""
     judge_reads: str | None = None
-    """The read mode by whose promise all reads are judged, to see what another mode is worth. None: each by its own."""
+    """Checks all reads against this mode's guarantee instead of their own."""
     cluster: str = "docker"
-    """Where the nodes are: docker, local (processes), ssh (hosts of an inventory), or sim (virtual time). The command's
-    default, auto, is one of them by the time that there is an experiment (harness.run.deploy.chosen_cluster)."""
+    """The backend: docker, local, ssh or sim. The command's default, auto, has been resolved by now."""
     inventory: str | None = None
-    """ssh: the file that names the hosts."""
+    """Path of the host inventory for the ssh backend."""
     swarm: bool | None = None
-    """sim: each run draws which of the kinds of fault are possible, and how strong. None: where all were asked for.
-    In a plan, one or the other."""
+    """Whether each simulated run picks a random subset and intensity of faults. On by default with all fault kinds."""
     fork: tuple[str, ...] = ()
-    """sim: from when on which streams of choices go on differently (harness.world.streams.parse_fork)."""
+    """Times at which the simulator's random streams are reseeded (`harness.world.streams.parse_fork`)."""
     system: str = "raft"
     nodes: int = 5
-    """ssh: the first so many hosts; all where no number is given."""
+    """The cluster size. The ssh backend takes the first hosts of the inventory, by default all of them."""
     concurrency: str | None = None
-    """Client processes of each workload. None: `DEFAULT_CONCURRENCY`, but what a swarm draws."""
+    """Client processes per workload. The default is `DEFAULT_CONCURRENCY`, or a random choice with `swarm`."""
     rate: float = 200.0
-    """Operations a second, all processes together. 0: as fast as they can."""
+    """Total operations per second; 0 means unlimited."""
     keys: int = 5
     ops_per_key: int = 300
     time_limit: float = 30.0
-    """Seconds of the main phase: quiet beginning and faults."""
+    """Length of the main phase in seconds."""
     call_timeout: float = 3.0
-    """Seconds after which a client gives up on an answer."""
+    """Client request timeout in seconds."""
     drift: float | None = None
-    """Percent by which nodes' monotonic clocks run fast or slow (drift.py). None: they are true; sim: drawn."""
+    """Percent by which monotonic clocks run fast or slow. The default is none, or random in the simulator."""
     drift_bound: float | None = None
-    """Percent by which the nodes' read leases are shorter, for clocks that run apart. None: the node's own."""
+    """Percent by which nodes shorten read leases to allow for drift. None keeps the node's default."""
     least_served: float | None = None
-    """Percent of each workload's operations. Of this and the next two, None: told, and no limit."""
+    """The minimum percentage of each workload's operations that must be served."""
     longest_gap: float | None = None
-    """Seconds in which nothing of a workload is served."""
+    """The longest time, in seconds, that a workload may go without service."""
     longest_recovery: float | None = None
-    """Seconds from the end of a fault, with no other in force, until operations and writes are served again."""
+    """The longest time, in seconds, from the end of the last active fault until service resumes."""
     judge_time_limit: float = TIME_LIMIT_S
     """Seconds that each checker may take before its verdict is unknown."""
     checker: tuple[str, ...] = ()
-    """Checkers that judge the run beside those of its workloads (own_checkers.py)."""
+    """Checker plug-ins to run in addition to those of the workloads."""
     seed: int | None = None
     runs: int = 1
     bug: str | None = None
     node_source: str | None = None
     server: str | None = None
-    """A file: the program that the system's nodes run, in the place of an installed one (own_server.py)."""
+    """Path of a server executable to run instead of the installed one."""
     image: str | None = None
     name: str | None = None
     results: str = "results/runs"
     keep: bool = False
     tcpdump: bool = False
-    """Each node's traffic is kept with the run."""
+    """Whether to capture each node's network traffic."""
     steered: bool = False
-    """Somebody asks for faults while the run goes on, and ends it: nothing is drawn unless `nemesis` says so, and all
-    that can be done to nodes is made ready."""
+    """Whether the user injects faults and ends the run interactively. Every fault capability is prepared."""
     unattended: float = 600.0
-    """Seconds after which a steered run ends in order, if nobody is at its door."""
+    """Seconds without a control client after which a steered run stops."""
     opens: str | None = None
-    """sim, steered: the folder of a stored run that goes on from just before its first contradiction. Its own options
-    stand in the place of all others (harness/live/virtual/opening.py)."""
+    """A stored simulated run to reopen just before its first anomaly. Its options replace all others."""
 
     @property
     def forks(self) -> list[Fork]:
-        """In the order of their times."""
+        """The parsed `fork` option, sorted by time."""
         return sorted((parse_fork(text) for text in self.fork), key=lambda fork: fork.at_s)
 
     @property
     def interval_s(self) -> float:
-        """Between two faults of one kind, as long as there are few kinds."""
+        """The mean time between two faults of one kind, before `rarity` is applied."""
         return INTERVAL_S if self.nemesis_interval is None else self.nemesis_interval
 
     @property
     def rarity(self) -> float:
-        """How many such intervals there are between them. It is 1 where an interval was asked for, and a swarm draws
-        itself how crowded a run is."""
+        """The factor that stretches `interval_s` with many fault kinds; 1 if the user or swarm sets the interval."""
         return 1.0 if self.swarm or self.nemesis_interval is not None else rarity_of(len(self.nemesis))
 
     def stored_options(self) -> dict[str, Any]:
-        """The options as a run keeps them: with what it really has where nothing was asked for."""
-        told: dict[str, Any] = msgspec.to_builtins(self)
-        return {**told, "concurrency": self.concurrency or DEFAULT_CONCURRENCY}
+        """Returns the options as they are stored in run.json, with defaults filled in."""
+        options: dict[str, Any] = msgspec.to_builtins(self)
+        return {**options, "concurrency": self.concurrency or DEFAULT_CONCURRENCY}
 
     @property
     def drifts(self) -> bool:
-        """Whether real servers' clocks do."""
+        """True if the clocks of real servers drift."""
         return bool(self.drift) and self.cluster != "sim"
 
     @property
     def processes(self) -> int:
-        """Of each workload."""
+        """The number of client processes per workload."""
         return parse_concurrency(self.concurrency or DEFAULT_CONCURRENCY, self.nodes)
 
     @property
     def system_options(self) -> dict[str, Any]:
-        """Of a plan's experiment."""
+        """The options that are passed to the system plug-in. Requires resolved fault names."""
         return {
             "source": self.node_source,
             "bug": self.bug,
@@ -144,7 +139,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     @property
     def faulty_disks(self) -> bool:
-        """Whether nodes' data are to lie on disks that can fail."""
+        """True if the nodes' data must be on disks that support fault injection."""
         if self.steered:
             return self.cluster == "docker" and not fuse.is_missing()
         if self.cluster == "local" and frail.why_not():
@@ -153,7 +148,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     @property
     def node_config(self) -> dict[str, Any]:
-        """Settings of the bundled node, beside those that every run has."""
+        """Node settings that differ from the defaults."""
         return {} if self.drift_bound is None else {"clock_drift_bound": self.drift_bound / 100}
 
     @property
@@ -176,14 +171,14 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
 
 STEERED_DEFAULTS: Final[Mapping[str, Any]] = {"nemesis": [NONE], "time-limit": 86_400}
-"""What a steered run has where nothing was asked for."""
+"""Option defaults of a steered run."""
 STEERED_SIM_DEFAULTS: Final[Mapping[str, Any]] = {**STEERED_DEFAULTS, "rate": 10.0}
-"""The same in virtual time, where people follow single messages."""
+"""Option defaults of a steered simulation. The rate is low so that users can follow single messages."""
 OPTION_NAMES: Final = tuple(field.encode_name for field in msgspec.structs.fields(Experiment))
 
 
 def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
-    """The options of `raftstorm run` that make this experiment: those in which it differs from the defaults."""
+    """Returns the `raftstorm run` flags for all options that differ from their defaults."""
     given, defaults = msgspec.to_builtins(experiment), msgspec.to_builtins(Experiment())
     if experiment.steered and "steered" not in left_out:
         defaults |= STEERED_SIM_DEFAULTS if experiment.cluster == "sim" else STEERED_DEFAULTS
@@ -204,12 +199,12 @@ def _flag(name: str, value: Any) -> list[str]:
 
 
 def parse_concurrency(text: str, nodes: int) -> int:
-    """ "20" is 20 processes, "2n" two for each node. Raises BadInput."""
+    """Parses a process count: "20" means 20, and "2n" means two per node. Raises BadInput."""
     match = re.fullmatch(r"(\d+)(n?)", text.strip())
     count = int(match[1]) * (nodes if match[2] else 1) if match else 0
     if not 1 <= count <= MAX_PROCESSES:
         raise BadInput(
-            f"A concurrency of {text!r} cannot work: give a number from 1 to {MAX_PROCESSES}, or a multiple "
+            f"Invalid concurrency {text!r}: give a number from 1 to {MAX_PROCESSES}, or a multiple "
             "of the nodes such as 2n."
         )
     return count

@@ -1,4 +1,4 @@
-"""What cannot be done in an experiment, though it can in others like it; and why."""
+"""Finds the fault capabilities that a run's system, hosts or options rule out, and the reasons."""
 
 from __future__ import annotations
 
@@ -15,35 +15,35 @@ if TYPE_CHECKING:
 
 
 class Limitation(NamedTuple):
-    """Why something cannot be done in this experiment, though it can in others like it: the two ends of a sentence."""
+    """The parts of the error message "{subject} cannot do ... faults: {reason}"."""
 
-    who: str
-    why: str
+    subject: str
+    reason: str
 
 
 def find_limitations(experiment: Experiment, inventory: Inventory | None = None) -> dict[str, Limitation]:
-    """By what cannot be done: fields of harness.cluster.Capabilities. `inventory`: the hosts that its nodes are on, if
-    they are on some."""
-    of_system = lacking(plugins.load("system", experiment.system))
-    lacks = {needs: Limitation(f"--system {experiment.system}", why) for needs, why in of_system.items()}
+    """Returns the limitations of a run, keyed by the name of the unavailable capability."""
+    unsupported_by_system = lacking(plugins.load("system", experiment.system))
+    limitations = {
+        needs: Limitation(f"--system {experiment.system}", reason) for needs, reason in unsupported_by_system.items()
+    }
     if not_root := missing_root_reason(inventory):
-        why = f"packet filters take root, and {not_root}"
-        lacks |= dict.fromkeys(("network", "packets"), Limitation("--cluster ssh", why))
+        reason = f"packet filters require root, and {not_root}"
+        limitations |= dict.fromkeys(("network", "packets"), Limitation("--cluster ssh", reason))
     if experiment.drifts:
-        why = "the wall clock of a server runs with its monotonic clock, and cannot be set beside"
-        lacks["clocks"] = Limitation("A run with --drift", why)
-    return lacks
+        reason = "a drifting server's wall clock follows its monotonic clock and cannot be set separately"
+        limitations["clocks"] = Limitation("A run with --drift", reason)
+    return limitations
 
 
 def missing_root_reason(inventory: Inventory | None) -> str:
-    """Which host is not controlled as root, in words; nothing where all are."""
+    """Names a host without root access, or returns an empty string if there is none."""
     names = [host.name for host in inventory.hosts if not host.as_root] if inventory else []
     return f"{names[0]} is given neither the user root nor become = 'sudo'" if names else ""
 
 
 def skipped_faults(experiment: Experiment) -> tuple[str, ...]:
-    """Kinds that an experiment with all that can be done here does not have, since this machine lacks what they
-    need."""
+    """Returns the fault kinds that `--nemesis all` skips because this machine does not support them."""
     if experiment.nemesis != resolve_faults([ALL], experiment.cluster, find_limitations(experiment)):
         return ()
     missing = set(BACKEND_CAPABILITIES[experiment.cluster]) - set(available_capabilities(experiment.cluster))

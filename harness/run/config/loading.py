@@ -1,13 +1,11 @@
-"""An experiment is read once: options become a plan, and so do the files that they name.
+"""Turns options from flags and TOML files into a validated plan.
 
-Each file is opened a single time: it may change while a series of runs goes on, and a pipe can be read no second time.
-
-A file of options holds the same as the command line, with the same names:
+Each file that the options name is read only once, because it may be a pipe or change during a series of runs. An
+options file uses the names of the flags:
 
     workload = ["register"]
     nemesis = ["partition", "clock"]
     time-limit = 120
-    concurrency = "3n"
 """
 
 from __future__ import annotations
@@ -42,9 +40,9 @@ def load_file(path: str) -> dict[str, Any]:
     file = read_toml("The experiment", path)
     options = {_known_option(name, path): value for name, value in file.content.items()}
     try:
-        msgspec.convert({name: _listed(name, value) for name, value in options.items()}, Experiment)
+        msgspec.convert({name: _normalize(name, value) for name, value in options.items()}, Experiment)
     except msgspec.ValidationError as error:
-        raise BadInput(f"{file} does not fit: {plainly(error)}.") from error
+        raise BadInput(f"{file} is invalid: {plainly(error)}.") from error
     return options
 
 
@@ -58,35 +56,35 @@ def _known_option(name: str, path: str) -> str:
 
 
 def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
-    """The experiment alone, for what takes no files: searches, whose runs each get a plan of their own."""
+    """Like `read_plan`, but returns only the options, for callers that create a plan for each run."""
     return read_plan(*layers).experiment
 
 
 def read_plan(*layers: Mapping[str, Any]) -> Plan:
-    """Layers of options by kebab-case name, later ones win. Raises BadInput in one sentence for what cannot work."""
-    options = _merged(layers)
+    """Merges layers of kebab-case options, later ones winning, into a plan. Raises BadInput for invalid options."""
+    options = _merge(layers)
     if "workload" not in options and (usual := default_workloads(options.get("system"))):
         options["workload"] = usual
     path = options.get("inventory")
-    known = _read_inventory(path) if isinstance(path, str) else None
-    if known is not None:
-        options.setdefault("nodes", len(known.hosts))
+    inventory = _read_inventory(path) if isinstance(path, str) else None
+    if inventory is not None:
+        options.setdefault("nodes", len(inventory.hosts))
     try:
         experiment = msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
-        raise BadInput(f"The experiment does not fit: {plainly(error)}.") from error
-    check(experiment, known)
-    return _resolved(experiment, None if known is None else known.first(experiment.nodes))
+        raise BadInput(f"The experiment is invalid: {plainly(error)}.") from error
+    check(experiment, inventory)
+    return _resolve(experiment, None if inventory is None else inventory.first(experiment.nodes))
 
 
-def _merged(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
-    merged = {name: _listed(name, value) for layer in layers for name, value in layer.items()}
+def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+    merged = {name: _normalize(name, value) for layer in layers for name, value in layer.items()}
     if not merged.get("steered"):
         return merged
     return {**(STEERED_SIM_DEFAULTS if merged.get("cluster") == "sim" else STEERED_DEFAULTS), **merged}
 
 
-def _listed(name: str, value: Any) -> Any:
+def _normalize(name: str, value: Any) -> Any:
     if name in ("workload", "nemesis", "fork", "checker") and isinstance(value, str):
         return [part.strip() for part in value.split(",") if part.strip()]
     if name == "concurrency" and isinstance(value, int) and not isinstance(value, bool):
@@ -95,19 +93,19 @@ def _listed(name: str, value: Any) -> Any:
 
 
 def _read_inventory(path: str) -> Inventory:
-    from raftstorm.harness.cluster.hosts.inventory import read_inventory  # which takes paramiko: for hosts alone
+    from raftstorm.harness.cluster.hosts.inventory import read_inventory  # paramiko is slow to import
 
     return read_inventory(path)
 
 
-def _resolved(experiment: Experiment, inventory: Inventory | None) -> Plan:
-    """With the names of its workloads and faults in the place of words such as "all"."""
+def _resolve(experiment: Experiment, inventory: Inventory | None) -> Plan:
+    """Builds the plan, replacing keywords such as "all" with workload and fault names."""
     workloads = resolve_workloads(experiment.workload, experiment.system)
     experiment = msgspec.structs.replace(experiment, workload=workloads)
     script = read_schedule(experiment, inventory)
-    lacks = find_limitations(experiment, inventory)
-    faults = resolve_faults(experiment.nemesis, experiment.cluster, lacks) if script is None else script.kinds
-    check_faults(faults, experiment, lacks)
+    limitations = find_limitations(experiment, inventory)
+    faults = resolve_faults(experiment.nemesis, experiment.cluster, limitations) if script is None else script.kinds
+    check_faults(faults, experiment, limitations)
     swarm = experiment.swarm
     if swarm is None:
         swarm = experiment.cluster == "sim" and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
@@ -116,8 +114,7 @@ def _resolved(experiment: Experiment, inventory: Inventory | None) -> Plan:
 
 
 def read_schedule(experiment: Experiment, inventory: Inventory | None = None) -> Script | None:
-    """The timeline in the file that the experiment names, if it names one. Its workloads are resolved. Raises
-    BadInput."""
+    """Reads the experiment's schedule file, if any. Requires resolved workload names. Raises BadInput."""
     if experiment.schedule is None:
         return None
     workloads = [plugins.load("workload", name) for name in experiment.workload]

@@ -1,4 +1,4 @@
-"""The plan of a run: all that was read and looked up before it starts, and that everything else is handed."""
+"""The plan of a run: its options, with every file read and every plug-in loaded."""
 
 from __future__ import annotations
 
@@ -26,9 +26,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Plan:
-    """What happens in a run, and where. `inventory`: the hosts that the nodes are on; None: they are on none. `script`:
-    the faults, and perhaps the operations, that somebody wrote down: nothing is drawn. `server`: the program that its
-    nodes run, if it brings one."""
+    """Everything needed to execute a run.
+
+    `inventory` holds the SSH hosts, `script` the schedule that replaces random faults, and `server` the content of the
+    `--server` executable. Each is None if its option was not given.
+    """
 
     experiment: Experiment
     workloads: Sequence[Workload]
@@ -37,7 +39,7 @@ class Plan:
     script: Script | None = None
     server: bytes | None = field(default=None, repr=False)
     occasions: Sequence[Occasion] = ()
-    """Coincidences of faults that are this run's own."""
+    """Extra combinations of simultaneous faults for this run."""
 
     @property
     def node_names(self) -> list[str]:
@@ -45,7 +47,7 @@ class Plan:
 
     @property
     def clock_rates(self) -> dict[str, float]:
-        """Of real servers whose clocks drift: by node, as the seed says."""
+        """Each real node's clock rate under `--drift`, derived from the seed."""
         experiment = self.experiment
         if not experiment.drifts:
             return {}
@@ -53,8 +55,10 @@ class Plan:
 
 
 def create_plan(experiment: Experiment, script: Script | None = None, inventory: Inventory | None = None) -> Plan:
-    """Of an experiment that was read before (reading.py): no file is read. The faults of a script stand in the place of
-    the experiment's. Raises BadInput for plug-ins that there are not."""
+    """Builds a plan from validated options, without reading files. Raises BadInput for an unknown plug-in.
+
+    The fault kinds of `script` replace those of the experiment.
+    """
     if script is not None:
         experiment = msgspec.structs.replace(experiment, nemesis=script.kinds)
     workloads = [plugins.load("workload", name) for name in experiment.workload]
@@ -65,5 +69,5 @@ def create_plan(experiment: Experiment, script: Script | None = None, inventory:
 
 
 def node_names(experiment: Experiment, inventory: Inventory | None = None) -> list[str]:
-    """Hosts have names of their own."""
+    """Returns the inventory's host names, or n1, n2, ... without an inventory."""
     return [f"n{number}" for number in range(1, experiment.nodes + 1)] if inventory is None else list(inventory.names)

@@ -1,4 +1,4 @@
-"""Which workloads and kinds of fault a run has, from what was asked for: names, and words such as "all"."""
+"""Resolves `--workload` and `--nemesis`, including keywords such as "all", to plug-in names."""
 
 from __future__ import annotations
 
@@ -14,55 +14,60 @@ from raftstorm.harness.system import traits
 ALL: Final = "all"
 NONE: Final = "none"
 USUAL: Final = "usual"
-"""What a run has that is not told: short runs have room for few kinds, and these find most."""
+"""The default for `--nemesis`. A short run has time for only a few fault kinds, and these find the most bugs."""
 OPT_IN_FAULTS: Final = ("replace",)
-"""Kinds that are not among all: a node is replaced while every other one is well, which is seldom so where all kinds of
-fault come together, and a kind that never takes effect makes a run unknown. Nor are those that need a shell: their
-commands are made for one system."""
+"""Fault kinds that "all" excludes.
+
+Replacing a node requires all others to be healthy, which is rare among other faults, and a kind that never takes effect
+makes the verdict unknown. Shell faults are excluded too, since their commands are specific to one system.
+"""
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 
 
 def default_workloads(system: object) -> tuple[str, ...]:
-    """Those that a system has of its own where none are asked for; usually none."""
+    """Returns the system's own default workloads, if it has any."""
     return tuple(traits(plugins.load("system", system)).workloads) if isinstance(system, str) else ()
 
 
-def resolve_workloads(asked: Sequence[str], system: str = "raft") -> tuple[str, ...]:
-    """Workloads; "all" is every one that the system can run, but those that are to be asked for by name. Raises
-    BadInput with the nearest name."""
+def resolve_workloads(requested: Sequence[str], system: str = "raft") -> tuple[str, ...]:
+    """Returns workload names. "all" selects those the system supports, except opt-in ones. Raises BadInput."""
     known = plugins.names("workload")
-    if not asked:
+    if not requested:
         raise BadInput(f"No workload is named: there are {', '.join(known)}.")
-    if list(asked) == [ALL]:
+    if list(requested) == [ALL]:
         return tuple(
             name for name in known if among_all(plugins.load("workload", name), plugins.load("system", system))
         )
-    if ALL in asked:
+    if ALL in requested:
         raise BadInput(f"--workload takes {ALL!r} or workloads, not both: {', '.join(known)}.")
-    for name in asked:
+    for name in requested:
         if name not in known:
             raise plugins.unknown("workload", name, [*known, ALL])
-    if len(set(asked)) < len(asked):
+    if len(set(requested)) < len(requested):
         raise BadInput("A workload is named twice: name each once.")
-    return tuple(asked)
+    return tuple(requested)
 
 
-def resolve_faults(asked: Sequence[str], cluster: str = "docker", lacks: Collection[str] = ()) -> tuple[str, ...]:
-    """Kinds of fault; "all" is every kind that the cluster can do (but what needs one that `lacks` names, and those of
-    `OPT_IN_FAULTS`), "usual" a few of these (simulated runs, which draw some of all by themselves, have all), "none" no
-    kind. Raises BadInput with the nearest name."""
+def resolve_faults(
+    requested: Sequence[str], cluster: str = "docker", unavailable: Collection[str] = ()
+) -> tuple[str, ...]:
+    """Returns the names of fault kinds. Raises BadInput for an unknown one.
+
+    "all" selects what the backend supports, except opt-in kinds and those that need an `unavailable` capability.
+    "usual" selects `DEFAULT_FAULTS`, or all kinds in the simulator, where each run picks its own subset.
+    """
     known = plugins.names("fault")
-    words = (ALL, USUAL, NONE)
-    if len(asked) > 1 and set(asked) & set(words):
-        raise BadInput(f"--nemesis takes one of {', '.join(words)}, or kinds of fault: {', '.join(known)}.")
-    if list(asked) == [NONE]:
+    keywords = (ALL, USUAL, NONE)
+    if len(requested) > 1 and set(requested) & set(keywords):
+        raise BadInput(f"--nemesis takes one of {', '.join(keywords)}, or kinds of fault: {', '.join(known)}.")
+    if list(requested) == [NONE]:
         return ()
-    if list(asked) in ([ALL], [USUAL]):
-        able = set(available_capabilities(cluster)) - set(lacks)
+    if list(requested) in ([ALL], [USUAL]):
+        supported = set(available_capabilities(cluster)) - set(unavailable)
         every = [name for name in known if name not in OPT_IN_FAULTS and plugins.load("fault", name).needs != "shell"]
-        wanted = DEFAULT_FAULTS if list(asked) == [USUAL] and cluster != "sim" else every
-        return tuple(name for name in known if name in wanted and plugins.load("fault", name).needs in able)
-    for name in asked:
+        wanted = DEFAULT_FAULTS if list(requested) == [USUAL] and cluster != "sim" else every
+        return tuple(name for name in known if name in wanted and plugins.load("fault", name).needs in supported)
+    for name in requested:
         if name not in known:
-            raise plugins.unknown("fault", name, [*known, *words])
-    return tuple(dict.fromkeys(asked))
+            raise plugins.unknown("fault", name, [*known, *keywords])
+    return tuple(dict.fromkeys(requested))

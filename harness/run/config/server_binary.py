@@ -1,5 +1,4 @@
-"""A server program of the user's own (`--server`): read once, brought to every node, and found there before any other
-of that name."""
+"""Reads a user-supplied server executable (`--server`) and uploads it to the front of each node's PATH."""
 
 from __future__ import annotations
 
@@ -15,32 +14,32 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import PROGRAMS, last_words
 from raftstorm.harness.system import System, traits
 
-_BEGINNINGS: Final = (b"\x7fELF", b"#!")
-"""Of what Linux can execute."""
+_MAGIC_BYTES: Final = (b"\x7fELF", b"#!")
+"""The first bytes of files that Linux can execute."""
 UPLOAD_TIMEOUT_S: Final = 120.0
-"""For each node: a second will do, but on a busy machine."""
+"""The timeout per node. An upload normally takes a second, but much longer on a busy machine."""
 
 
 def check_accepts_binary(system: System) -> None:
-    """Raises BadInput."""
+    """Raises BadInput if the system does not support `--server`."""
     if traits(system).program is None:
         hint = " (give --node-source)" if traits(system).source_directory else ""
-        raise BadInput(f"--server brings the program that a node runs: --system {system.name} takes none{hint}.")
+        raise BadInput(f"--system {system.name} does not support --server{hint}.")
 
 
 def read_program(path: str) -> bytes:
-    """Raises BadInput."""
+    """Reads the executable. Raises BadInput if it is unreadable or not a program."""
     try:
         program = Path(path).read_bytes()
     except OSError as error:
         raise BadInput(f"The server {path} cannot be read: {error.strerror}.") from error
-    if not program.startswith(_BEGINNINGS):
+    if not program.startswith(_MAGIC_BYTES):
         raise BadInput(f"The server {path} is not a program: give the executable itself, not an archive of it.")
     return program
 
 
 async def upload(program: bytes, nodes: Sequence[Node], system: System) -> None:
-    """To one node after another, as they share the way there. Raises ControlError."""
+    """Uploads the executable to one node at a time, since they share the bandwidth. Raises ControlError."""
     installed = traits(system).program
     assert installed is not None, "an experiment with a server has a system that takes one"
     packed = await asyncio.to_thread(gzip.compress, program, 1)
@@ -48,20 +47,20 @@ async def upload(program: bytes, nodes: Sequence[Node], system: System) -> None:
         folder = f"{node.layout.code}/{PROGRAMS}"
         path = shlex.quote(f"{folder}/{installed.command}")
         unpack = f"mkdir -p {shlex.quote(folder)} && gzip -d > {path} && chmod 755 {path}"
-        brought = await node.control.run(unpack, input=packed, timeout_s=UPLOAD_TIMEOUT_S)
-        if brought.exit_code != 0:
-            raise ControlError(f"The server could not be brought to {node.name}: {last_words(brought)}")
+        result = await node.control.run(unpack, input=packed, timeout_s=UPLOAD_TIMEOUT_S)
+        if result.exit_code != 0:
+            raise ControlError(f"The server could not be uploaded to {node.name}: {last_words(result)}")
 
 
 def required_packages(system: System, *, own_server: bool) -> Sequence[str]:
-    """Debian packages that a run's nodes need: none for a program that it brings."""
+    """Returns the Debian packages that nodes need, without the server's package if the user supplies it."""
     if not own_server or (installed := traits(system).program) is None:
         return system.packages
     return [package for package in system.packages if package != installed.package]
 
 
-def remaining_prerequisites(system: System, demands: Mapping[str, str], *, own_server: bool) -> Mapping[str, str]:
-    """The same for nodes that were not made for the run: what they have to have."""
+def remaining_prerequisites(system: System, prerequisites: Mapping[str, str], *, own_server: bool) -> Mapping[str, str]:
+    """Returns the prerequisites for existing hosts, without the server if the user supplies it."""
     if not own_server or (installed := traits(system).program) is None:
-        return demands
-    return {what: test for what, test in demands.items() if test != installed.test}
+        return prerequisites
+    return {name: test for name, test in prerequisites.items() if test != installed.test}

@@ -1,9 +1,8 @@
-"""The conductor: an experiment on nodes that run, the same in every world.
+"""Takes a running cluster through the phases of a run, in real or virtual time.
 
-    wait for a leader -> main phase (clients; faults) -> heal, verified -> final reads -> members side by side
+    wait for a leader -> main phase (clients, faults) -> heal and verify -> final reads -> compare member states
 
-What brings nodes up and down, and what keeps what was recorded, stands around it: harness/execution/real_runner.py for
-containers, harness/simulation/ for virtual time.
+The caller starts and stops the nodes and stores the results: see harness/execution/ and harness/simulation/.
 """
 
 from __future__ import annotations
@@ -43,17 +42,17 @@ log.addHandler(logging.NullHandler())
 LEADER_DEADLINE_S: Final = 20.0
 LEADER_AFTER_HEAL_S: Final = 20.0
 CATCH_UP_S: Final = 30.0
-"""For nodes that were healed to apply what the others have, before final reads show whether they did."""
+"""How long healed nodes get to catch up before the final reads."""
 FINAL_READS_S: Final = 30.0
 POLL_INTERVAL_S: Final = 0.05
 
 Phase = Callable[..., AbstractContextManager[None]]
-"""phase(name, seconds): from its beginning to its end."""
+"""`phase(name, seconds)` returns a context manager that spans one phase of the run."""
 
 
 @dataclass(frozen=True)
 class Environment:
-    """What an experiment happens on. `able`: what can be done to the nodes."""
+    """The world, system and nodes of a run, and the fault capabilities of its backend."""
 
     world: World
     system: System
@@ -62,65 +61,70 @@ class Environment:
 
 
 class Interrupted(msgspec.Struct, frozen=True):
-    """Somebody ended the main phase early: after `seconds` of `of`. In run.json and verdict.json by these names."""
+    """Records that the main phase was stopped after `seconds` out of `of`. Stored in run.json and verdict.json."""
 
     seconds: float
     of: float
 
 
 class Coordinator:
-    """`by_hand`: the kinds of fault that somebody may ask for while the run goes on. None: nobody steers it."""
+    """Runs the workloads and the nemesis together.
+
+    `manual_faults` are the fault kinds that a user may request during the run; None disables steering.
+    """
 
     def __init__(
         self,
         plan: Plan,
-        stage: Environment,
+        environment: Environment,
         monitor: Monitor,
         recorder: Recorder,
         phase: Phase,
-        by_hand: Mapping[str, FaultKind] | None = None,
+        manual_faults: Mapping[str, FaultKind] | None = None,
     ) -> None:
         self._plan = plan
         self._experiment = experiment = plan.experiment
-        self._world = stage.world
-        self._system = stage.system
-        self._nodes = stage.nodes
+        self._world = environment.world
+        self._system = environment.system
+        self._nodes = environment.nodes
         self._monitor = monitor
         self._phase = phase
         self._main_ns: tuple[int, int] | None = None
-        """When the main phase began, and when it is over by its time limit."""
+        """The start and the scheduled end of the main phase."""
         self.interrupted: Interrupted | None = None
         self.caught_up = True
-        """Whether every node had what was committed, before the final reads."""
+        """False if some node had not applied all committed entries before the final reads."""
         self.states: States | None = None
-        """What the members held at the end. None: the run did not get there, or the system does not tell."""
-        self._kept_away: set[str] = set()
-        """Drawn faults that came while nobody wanted any: they have no end either."""
-        self._is_calm = False
-        """Whether the load is another than usual because that was drawn."""
+        """The members' final states; None if the run ended early or the system does not report them."""
+        self._skipped_faults: set[str] = set()
+        """Scheduled faults that were skipped while the user had them switched off. Their ends are skipped too."""
+        self._rate_overridden = False
+        """True while the schedule has changed the request rate from its configured value."""
         self._workload_mix = WorkloadMix(plan.workloads, experiment, plan.script)
-        self._commands: Queue[Any] = Queue(stage.world)
+        self._commands: Queue[Any] = Queue(environment.world)
         self._nemesis = Nemesis(
-            stage.world, {**(by_hand or {}), **plan.kinds}, stage.capabilities, recorder, monitor.view
+            environment.world, {**(manual_faults or {}), **plan.kinds}, environment.capabilities, recorder, monitor.view
         )
         self.interpreter = Interpreter(
-            stage.world,
-            self._workload_mix.client_factory(stage.system, stage.nodes),
+            environment.world,
+            self._workload_mix.client_factory(environment.system, environment.nodes),
             recorder,
             concurrency=self._workload_mix.concurrency,
             call_timeout_s=experiment.call_timeout,
             log=_log,
         )
         recorder.subscribe(self._observe)
-        self.steering = None if by_hand is None else self._steered(by_hand, stage, recorder)
+        self.steering = None if manual_faults is None else self._create_steering(manual_faults, environment, recorder)
         self.stopped_after_s: float | None = None
-        """How long the main phase was, where whoever steers the run has ended it."""
+        """The length of the main phase, if the user ended it with `stop`."""
 
-    def _steered(self, by_hand: Mapping[str, FaultKind], stage: Environment, recorder: Recorder) -> Steering:
+    def _create_steering(
+        self, manual_faults: Mapping[str, FaultKind], environment: Environment, recorder: Recorder
+    ) -> Steering:
         steering = Steering(
-            stage.world,
-            by_hand,
-            [node.name for node in stage.nodes],
+            environment.world,
+            manual_faults,
+            [node.name for node in environment.nodes],
             self._monitor,
             put=self._commands.put,
             give_up=self._nemesis.give_up,
@@ -138,13 +142,13 @@ class Coordinator:
     def _finish(self) -> None:
         if self.stopped_after_s is None:
             now = self._world.now()
-            began, _ = self._main_ns or (now, now)  # clocks may still be read before it
+            began, _ = self._main_ns or (now, now)  # drift verification may still be running
             self.stopped_after_s = round((now - began) / 1e9, 3)
             self.interpreter.stop()
 
     def stop(self) -> None:
-        """Ends the main phase in order: no new operations; then healing and final reads."""
-        if self._experiment.steered:  # it is as long as somebody wants it to be
+        """Ends the main phase gracefully. Healing and final reads still follow."""
+        if self._experiment.steered:  # a steered run has no planned length, so this is no interruption
             self._finish()
             return
         now = self._world.now()
@@ -154,20 +158,20 @@ class Coordinator:
         self.interpreter.stop()
 
     async def run(self) -> None:
-        """Raises CannotRun, HealFailed, and what is a mistake of the harness's own."""
-        watching = None if self.steering is None else self._world.spawn(self.steering.watch(), name="steering")
+        """Runs all phases. Raises CannotRun or HealFailed."""
+        steering_task = None if self.steering is None else self._world.spawn(self.steering.watch(), name="steering")
         try:
-            await self._conduct()
+            await self._run_phases()
         finally:
-            if watching is not None:
-                watching.cancel()
+            if steering_task is not None:
+                steering_task.cancel()
             await self._nemesis.abandon()
 
-    async def _conduct(self) -> None:
+    async def _run_phases(self) -> None:
         with self._phase("main", self._experiment.time_limit):
             began = self._world.now()
             self._main_ns = began, began + int(self._experiment.time_limit * 1e9)
-            await self._storm()
+            await self._run_main_phase()
         with self._phase("healing"):
             await self._nemesis.heal_all()
             await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
@@ -179,41 +183,41 @@ class Coordinator:
             with self._phase("comparing members", CONVERGENCE_TIMEOUT_S):
                 self.states = await collect_final_states(self._world, self._system, self._nodes)
 
-    async def _storm(self) -> None:
-        hunting = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
-        feeding = self._world.spawn(feed(self._world, self._schedule(), self._put_drawn), name="schedule")
+    async def _run_main_phase(self) -> None:
+        nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
+        schedule_task = self._world.spawn(feed(self._world, self._schedule(), self._put_scheduled), name="schedule")
         try:
             await self.interpreter.run(self._workload_mix.main(self._world.now()))
         finally:
-            feeding.cancel()
+            schedule_task.cancel()
             self._commands.put(Stop())
-            await hunting
+            await nemesis_task
             if self.steering is not None:
                 self.steering.over()
 
-    def _put_drawn(self, command: Command) -> None:
-        unwanted = self.steering is not None and not self.steering.drawn
+    def _put_scheduled(self, command: Command) -> None:
+        disabled = self.steering is not None and not self.steering.drawn
         if isinstance(command, Load):
-            if self._is_calm or not unwanted:
-                self._is_calm = command.per_second != self._experiment.rate
+            if self._rate_overridden or not disabled:
+                self._rate_overridden = command.per_second != self._experiment.rate
                 self._commands.put(command)
-        elif isinstance(command, Begin) and unwanted:
-            self._kept_away.add(command.fault)
-        elif not (isinstance(command, End) and command.fault in self._kept_away):
+        elif isinstance(command, Begin) and disabled:
+            self._skipped_faults.add(command.fault)
+        elif not (isinstance(command, End) and command.fault in self._skipped_faults):
             self._commands.put(command)
 
     def _schedule(self) -> Iterable[Timed]:
         if self._plan.script is not None:
             return self._plan.script.commands()
-        commands = self._drawn(self._world.random("nemesis"))
+        commands = self._random_schedule(self._world.random("nemesis"))
         begins_s = self._world.now() / 1e9
         for number, fork in enumerate(self._experiment.forks, start=1):
             if fork.at_s > begins_s and fork.touches("nemesis"):
-                others = self._drawn(fork.stream(self._experiment.seed or 0, "nemesis"))
+                others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
                 commands = turned(commands, others, fork.at_s - begins_s, f"-{number}")
         return commands
 
-    def _drawn(self, rng: Random) -> list[Timed]:
+    def _random_schedule(self, rng: Random) -> list[Timed]:
         return draw_schedule(
             rng,
             self._plan.kinds,
@@ -226,8 +230,10 @@ class Coordinator:
         )
 
     async def _wait_caught_up(self, seconds: float) -> None:
-        """Until every node, asked after now, has applied all that any of them has committed. A node that does not get
-        there is not raised about: final reads show what it answers."""
+        """Waits until every node has applied all committed entries.
+
+        A timeout is only logged: the final reads show what a lagging node returns.
+        """
         began = self._world.now()
         while not self._monitor.caught_up(began):
             if self._world.now() > began + int(seconds * 1e9):
@@ -242,7 +248,7 @@ def _log(message: str, error: BaseException | None) -> None:
 
 
 async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
-    """Raises CannotRun, naming what each node says."""
+    """Waits for a leader. On timeout, raises CannotRun with each node's status."""
     deadline = world.now() + int(seconds * 1e9)
     while monitor.leader() is None:
         if world.now() > deadline:
@@ -251,8 +257,8 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
 
 
 def describe_nodes(monitor: Monitor) -> str:
-    said = (
+    descriptions = (
         f"{name} does not answer" if status is None else f"{name} is {status.role} in term {status.term}"
         for name, status in monitor.view().items()
     )
-    return ", ".join(said)
+    return ", ".join(descriptions)

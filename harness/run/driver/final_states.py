@@ -1,8 +1,8 @@
-"""Members side by side: at the end of a run, what do nodes hold that have applied the same entries?
+"""Compares the members' state machines at the end of a run.
 
-Clients see one member's state at a time, and a difference between two may stay hidden until the wrong one leads. So
-once nothing is written any more, every node is asked for its state (`harness.system.TellsState`), again and again until
-all agree. If they still differ when time is up, although they have applied the same index, one of them is wrong.
+Clients see one member at a time, so a divergence can stay hidden until the wrong member leads. After the last write,
+every node's state is therefore polled until all agree. States that still differ at the same applied index are an
+anomaly.
 """
 
 from __future__ import annotations
@@ -17,32 +17,34 @@ from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
 CONVERGENCE_TIMEOUT_S: Final = 10.0
-"""Members that differ for good do so as soon as they have applied the same index."""
+"""How long members get to reach the same state."""
 REQUEST_TIMEOUT_S: Final = 3.0
 POLL_INTERVAL_S: Final = 0.2
 
 States = Mapping[str, Mapping[str, Held] | None]
-"""By node, what it holds of each part of the state. None: it did not answer."""
+"""Each node's state by part, or None for a node that did not respond."""
 
 
 async def collect_final_states(world: World, system: TellsState, nodes: Sequence[Node]) -> States | None:
-    """As soon as they agree, or those of the last look. None if nodes answered, and none of them had anything to tell:
-    a node of another version may not know the question."""
+    """Polls until the states agree or time runs out, and returns the last ones.
+
+    Returns None if all responses are empty, as from an older node that does not know the request.
+    """
     end = world.now() + int(CONVERGENCE_TIMEOUT_S * 1e9)
     while True:
-        asked = {node.name: system.state(world, node, timeout_s=REQUEST_TIMEOUT_S) for node in nodes}
-        states = await gather(world, asked, name="state")
+        requests = {node.name: system.state(world, node, timeout_s=REQUEST_TIMEOUT_S) for node in nodes}
+        states = await gather(world, requests, name="state")
         if compare_states(states).verdict is Verdict.VALID or world.now() > end:
             return None if {} in states.values() and not any(states.values()) else states
         await world.sleep(POLL_INTERVAL_S)
 
 
 def compare_states(states: States) -> Result:
-    """Invalid if nodes differ that have applied the same index; unknown if they have not, or did not answer."""
+    """Returns invalid if states differ at the same index, and unknown if indexes differ or a node did not respond."""
     silent = [node for node, parts in states.items() if parts is None]
-    parts = sorted({part for told in states.values() if told is not None for part in told})
-    anomalies = [anomaly for part in parts for anomaly in _differing(part, states)]
-    gaps = [f"{', '.join(silent)} did not tell its state"] if silent else [*_apart(parts, states)]
+    parts = sorted({part for reported in states.values() if reported is not None for part in reported})
+    anomalies = [anomaly for part in parts for anomaly in _divergences(part, states)]
+    gaps = [f"{', '.join(silent)} did not report its state"] if silent else [*_index_mismatches(parts, states)]
     verdict = Verdict.INVALID if anomalies else Verdict.UNKNOWN if gaps else Verdict.VALID
     return Result(
         checker="member-states",
@@ -50,42 +52,48 @@ def compare_states(states: States) -> Result:
         anomalies=anomalies,
         reason="; ".join(gaps) if verdict is Verdict.UNKNOWN else None,
         operations=len(parts),
-        details={"promise": "Members that have applied the same entries hold the same."},
+        details={"promise": "Members that have applied the same entries have the same state."},
     )
 
 
-def _differing(part: str, states: States) -> Iterator[Anomaly]:
-    """One anomaly for each index at which nodes hold different things."""
+def _divergences(part: str, states: States) -> Iterator[Anomaly]:
+    """Yields one anomaly for each applied index at which states differ."""
     by_index: dict[int, dict[str, Held]] = {}
-    for node, told in states.items():
-        if told is not None and part in told:
-            by_index.setdefault(told[part].applied, {})[node] = told[part]
+    for node, reported in states.items():
+        if reported is not None and part in reported:
+            by_index.setdefault(reported[part].applied, {})[node] = reported[part]
     for applied, held in sorted(by_index.items()):
-        if unlike := _unlike([one.content for one in held.values()]):
-            alike: dict[str, list[str]] = {}
-            for node, one in held.items():
-                alike.setdefault(_words(one, unlike), []).append(node)
-            words = "; ".join(f"{', '.join(same)} {_has(same)} {what}" for what, same in alike.items())
+        if fields := _differing_fields([state.content for state in held.values()]):
+            groups: dict[str, list[str]] = {}
+            for node, state in held.items():
+                groups.setdefault(_describe(state, fields), []).append(node)
+            text = "; ".join(f"{', '.join(same)} {_has(same)} {what}" for what, same in groups.items())
             yield Anomaly(
                 kind="members-differ",
                 text=f"after all faults were lifted, members that had applied the same entries of {part}, up to "
-                f"{applied}, held different things: {words}",
-                details={"part": part, "applied": applied, "held": {node: one.content for node, one in held.items()}},
+                f"{applied}, held different things: {text}",
+                details={
+                    "part": part,
+                    "applied": applied,
+                    "held": {node: state.content for node, state in held.items()},
+                },
             )
 
 
-def _apart(parts: Sequence[str], states: States) -> Iterator[str]:
+def _index_mismatches(parts: Sequence[str], states: States) -> Iterator[str]:
     for part in parts:
         applied = {
-            node: told[part].applied if part in told else None for node, told in states.items() if told is not None
+            node: reported[part].applied if part in reported else None
+            for node, reported in states.items()
+            if reported is not None
         }
         if len(set(applied.values())) > 1:
-            words = ", ".join(f"{node} {'nothing' if index is None else index}" for node, index in applied.items())
-            yield f"members did not get to the same entry of {part} within {CONVERGENCE_TIMEOUT_S:g} s: {words}"
+            text = ", ".join(f"{node} {'nothing' if index is None else index}" for node, index in applied.items())
+            yield f"members did not get to the same entry of {part} within {CONVERGENCE_TIMEOUT_S:g} s: {text}"
 
 
-def _unlike(contents: Sequence[Mapping[str, int | str]]) -> list[str]:
-    """The names of what is not the same in all of them."""
+def _differing_fields(contents: Sequence[Mapping[str, int | str]]) -> list[str]:
+    """Returns the names of the fields whose values differ."""
     names = dict.fromkeys(name for content in contents for name in content)
     return [name for name in names if len({content.get(name) for content in contents}) > 1]
 
@@ -94,5 +102,5 @@ def _has(nodes: Sequence[str]) -> str:
     return "has" if len(nodes) == 1 else "have"
 
 
-def _words(held: Held, names: Sequence[str]) -> str:
+def _describe(held: Held, names: Sequence[str]) -> str:
     return ", ".join(f"{name} {held.content[name]}" if name in held.content else f"no {name}" for name in names)

@@ -1,15 +1,15 @@
-"""The interpreter: asks a generator what to do, has processes do it, and records what came of it.
+"""Executes a generator's operations through clients and records their outcomes.
 
-Each thread is a coroutine that waits for an invocation, calls its process's client, and records the completion. One
-more coroutine, `run` itself, is the only one that asks the generator: whenever something completed or an operation
-falls due, it issues all that is due to threads that are free. Two rules make the record evidence:
+Each logical thread is a coroutine that waits for an invocation, calls its client and records the completion. Only `run`
+consults the generator: whenever an operation completes or falls due, it issues due operations to free threads. Two
+rules make the history trustworthy:
 
-- an invocation is recorded before its thread hears of it, so before any request is sent;
-- a completion is recorded when the client's call returns, so after the answer has come.
+- An invocation is recorded before its thread receives it, and thus before any request is sent.
+- A completion is recorded when the client's call returns, and thus after the response has arrived.
 
-After an unknown outcome, and after a client raised, the process's number p is retired, its client closed, and
-p + concurrency takes over with a client of its own. Clients that were not retired live on from one `run` to the next
-(a session goes on into the final reads), and are closed by `close`.
+After an indeterminate outcome or a client exception, process p is retired and its client closed; process p +
+concurrency takes over with a new client. Other clients stay open from one `run` to the next, so a session continues
+into the final reads.
 """
 
 from __future__ import annotations
@@ -33,12 +33,14 @@ def silent(message: str, error: BaseException | None) -> None:
 
 
 class GeneratorStuck(AssertionError):
-    """The generator waits for something that cannot come: a mistake in the generator."""
+    """The generator is waiting for an event that can never happen, which is a bug in the generator."""
 
 
 class Interpreter:
-    """`concurrency` threads over one recorder. `nemesis`: a client for the process "nemesis", for generators that
-    have operations for it (runs whose faults come from a queue of commands have none)."""
+    """Runs `concurrency` logical threads that share one recorder.
+
+    `nemesis` is an optional client for generators that emit operations for the "nemesis" process.
+    """
 
     def __init__(
         self,
@@ -60,7 +62,7 @@ class Interpreter:
         if nemesis is not None:
             self._threads.append(_Thread(self, world, factory, concurrency, log, nemesis))
         self._processes = tuple(thread.process for thread in self._threads)
-        self._everyone = self._free = (1 << len(self._threads)) - 1
+        self._all_threads = self._free = (1 << len(self._threads)) - 1
         self._generator: Generator = lift(None)
         self._seed = world.random("generator").getrandbits(64)
         self._issued = 0
@@ -85,7 +87,7 @@ class Interpreter:
     @property
     def in_flight(self) -> int:
         """How many operations have not completed."""
-        return (self._everyone & ~self._free).bit_count()
+        return (self._all_threads & ~self._free).bit_count()
 
     async def run(self, source: Source) -> None:
         """Issues the generator's operations until it is exhausted or `stop` is called, then waits for those in
@@ -105,8 +107,10 @@ class Interpreter:
                 task.cancel()
 
     def stop(self) -> None:
-        """Ends the run that is going on, in order: nothing more is issued, what is in flight is awaited. Before the
-        first run: that one issues nothing. Runs after it are not touched, nor is anything between two runs."""
+        """Stops issuing operations in the current `run` and lets those in flight finish.
+
+        If called before the first `run`, that one issues nothing. Between two runs it has no effect.
+        """
         if self._running or not self._begun:
             self._stopping = True
             self.changed()
@@ -154,7 +158,7 @@ class Interpreter:
             read=invocation.read,
         )
         self._generator = self._generator.update(self._context(), event)
-        thread.give(invocation)
+        thread.submit(invocation)
 
     async def _drain(self) -> None:
         deadline = self._world.now() + self._call_timeout_ns
@@ -188,10 +192,10 @@ class Interpreter:
             self._wake = None
 
     def _context(self) -> Context:
-        dice = Dice(self._seed, self._issued)
-        return Context(self._world.now(), self._free, self._everyone, self._processes, self.concurrency, dice)
+        rng = Dice(self._seed, self._issued)
+        return Context(self._world.now(), self._free, self._all_threads, self._processes, self.concurrency, rng)
 
-    # What threads say.
+    # Callbacks from the threads.
 
     def completed(self, invocation: Invocation, completion: Completion) -> None:
         """Records the outcome of an invocation. The thread is not free yet."""
@@ -212,7 +216,7 @@ class Interpreter:
         self._generator = self._generator.update(self._context(), event)
 
     def freed(self, number: int) -> None:
-        """The thread is ready for its next invocation, perhaps as another process."""
+        """Marks a thread as ready for its next invocation, possibly under a new process number."""
         self._free |= 1 << number
         thread = self._threads[number]
         if thread.process != self._processes[number]:
@@ -220,7 +224,7 @@ class Interpreter:
         self.changed()
 
     def failed(self, error: BaseException) -> None:
-        """The harness itself broke: the run ends with this."""
+        """Aborts the run with a harness error."""
         self._failure = error
         self.changed()
 
@@ -232,7 +236,7 @@ class Interpreter:
 
 
 class _Thread:
-    """Plays one process after another. `invocation` is what it is doing, None when it is idle."""
+    """A logical thread, which acts as one process after another."""
 
     def __init__(
         self,
@@ -251,26 +255,25 @@ class _Thread:
         self._log = log
         self._client = nemesis
         self._invocation: Invocation | None = None
-        self._given: Future[None] = world.future()
+        self._submitted: Future[None] = world.future()
 
-    def give(self, invocation: Invocation) -> None:
+    def submit(self, invocation: Invocation) -> None:
         self._invocation = invocation
-        self._given.set_result(None)
+        self._submitted.set_result(None)
 
     async def serve(self) -> None:
         """Carries out one invocation after another until it is cancelled."""
         try:
             while True:
-                await self._given
-                self._given = self._world.future()
+                await self._submitted
+                self._submitted = self._world.future()
                 assert self._invocation is not None
                 await self._do(self._invocation)
-        except Exception as error:  # a client's are caught where it is called
+        except Exception as error:  # client exceptions are caught in _call
             self._interpreter.failed(error)
 
     async def abandon(self) -> None:
-        """Gives up on what is in flight: an operation whose outcome no longer matters, or a client that is slow to
-        close."""
+        """Gives up on the operation in flight, or on a client that is slow to close."""
         if self._invocation is None:
             self._interpreter.freed(self.number)
             return
@@ -316,5 +319,5 @@ class _Thread:
 
 
 def outcome_without_response(invocation: Invocation) -> EventType:
-    """The outcome of an operation whose answer never came: a read certainly did nothing."""
+    """Returns FAIL for a read, which cannot have changed anything, and INFO for other operations."""
     return EventType.FAIL if is_read_only(invocation.f, invocation.value) else EventType.INFO

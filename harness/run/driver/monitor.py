@@ -1,8 +1,7 @@
-"""The monitor: asks every node for its status while a run goes on.
+"""Polls every node's status during a run.
 
-It writes each answer, or its absence, as a line of status.jsonl, and keeps the newest sighting of each node. From these
-the nemesis knows who leads, and the display shows what is happening. Nothing that the monitor sees influences the
-verdict.
+Each response or timeout becomes a line of status.jsonl. The nemesis and the progress display use the latest samples to
+find the leader. The samples never affect the verdict.
 """
 
 from __future__ import annotations
@@ -20,22 +19,24 @@ INTERVAL_S = 0.5
 FAST_INTERVAL_S = 0.05
 TIMEOUT_S = 1.0
 MAX_SAMPLE_AGE_NS = 2_000_000_000
-"""An older sighting says nothing about the present."""
+"""Older samples are considered stale."""
 
 
 class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node said (None: it did not answer), and when (run time, ns)."""
+    """One status response (None if the node did not respond), with its run time in nanoseconds."""
 
     status: Status | None
     time: int
-    asked: int = 0
+    sent: int = 0
     offset_s: float | None = None
-    """How far its wall clock is ahead of the harness's."""
+    """How far the node's wall clock is ahead of the harness's."""
 
 
 class Monitor:
-    """`write` takes lines of status.jsonl. `wall_base_ns` is the harness's wall clock at run time 0: a node's offset
-    is its own wall clock less the harness's, in the middle of the request."""
+    """Polls the nodes and passes each line of status.jsonl to `write`.
+
+    `wall_base_ns` is the harness's wall clock at run time 0. Clock offsets are measured at the midpoint of a request.
+    """
 
     def __init__(
         self,
@@ -52,8 +53,8 @@ class Monitor:
         self._write = write
         self._wall_base_ns = wall_base_ns
         self._tasks: list[Task[None]] = []
-        self._sightings: dict[str, StatusSample] = {}
-        self._closely_until = 0
+        self._samples: dict[str, StatusSample] = {}
+        self._fast_until = 0
 
     def start(self) -> None:
         self._tasks = [self._world.spawn(self._watch(node), name=f"monitor-{node.name}") for node in self._nodes]
@@ -64,13 +65,13 @@ class Monitor:
 
     @property
     def samples(self) -> Mapping[str, StatusSample]:
-        return self._sightings
+        return self._samples
 
     def view(self) -> dict[str, Status | None]:
         """The newest status of each node; None if there is no recent one."""
         horizon = self._world.now() - MAX_SAMPLE_AGE_NS
-        seen = {name: sighting.status for name, sighting in self._sightings.items() if sighting.time >= horizon}
-        return {node.name: seen.get(node.name) for node in self._nodes}
+        latest = {name: sample.status for name, sample in self._samples.items() if sample.time >= horizon}
+        return {node.name: latest.get(node.name) for node in self._nodes}
 
     def leader(self) -> Status | None:
         """The node that leads in the highest term, as far as is known."""
@@ -79,23 +80,23 @@ class Monitor:
 
     def caught_up(self, since_ns: int) -> bool:
         """Whether every node has answered since then, and has applied everything that any of them had committed."""
-        seen = [self._sightings.get(node.name) for node in self._nodes]
-        statuses = [sight.status for sight in seen if sight is not None and sight.time >= since_ns]
+        latest = [self._samples.get(node.name) for node in self._nodes]
+        statuses = [sample.status for sample in latest if sample is not None and sample.time >= since_ns]
         known = [status for status in statuses if status is not None]
         committed = max((status.commit for status in known), default=0)
         return len(known) == len(self._nodes) and all(status.applied >= committed for status in known)
 
     def poll_faster(self, seconds: float) -> None:
-        """Asks all nodes more often for the next `seconds`."""
+        """Polls all nodes at a higher rate for the next `seconds`."""
         now = self._world.now()
-        looking, self._closely_until = self._closely_until > now, now + int(seconds * 1e9)
-        if not looking:
+        already_fast, self._fast_until = self._fast_until > now, now + int(seconds * 1e9)
+        if not already_fast:
             self._tasks += [
-                self._world.spawn(self._watch_closely(node), name=f"closely-{node.name}") for node in self._nodes
+                self._world.spawn(self._watch_fast(node), name=f"closely-{node.name}") for node in self._nodes
             ]
 
-    async def _watch_closely(self, node: Node) -> None:
-        while self._world.now() < self._closely_until:
+    async def _watch_fast(self, node: Node) -> None:
+        while self._world.now() < self._fast_until:
             await self._poll(node)
             await self._world.sleep(FAST_INTERVAL_S)
 
@@ -105,10 +106,10 @@ class Monitor:
             await self._world.sleep(INTERVAL_S)
 
     async def _poll(self, node: Node) -> None:
-        asked = self._world.now()
+        sent = self._world.now()
         status = await self._system.status(self._world, node, timeout_s=TIMEOUT_S)
-        answered = self._world.now()
-        line: dict[str, Any] = {"time": answered, "node": node.name}
+        received = self._world.now()
+        line: dict[str, Any] = {"time": received, "node": node.name}
         offset_s = None
         if status is None:
             line["error"] = "no answer"
@@ -121,10 +122,10 @@ class Monitor:
                 "applied": status.applied,
             }
             if status.wall is not None:
-                middle = self._wall_base_ns + (asked + answered) // 2
+                middle = self._wall_base_ns + (sent + received) // 2
                 line |= {"offset_ns": status.wall - middle, "mono": status.mono}
                 offset_s = round((status.wall - middle) / 1e9, 3)
-        before = self._sightings.get(node.name)
-        if before is None or before.asked <= asked:  # otherwise a later question was answered first
-            self._sightings[node.name] = StatusSample(status=status, time=answered, asked=asked, offset_s=offset_s)
+        before = self._samples.get(node.name)
+        if before is None or before.sent <= sent:  # otherwise a later request completed first
+            self._samples[node.name] = StatusSample(status=status, time=received, sent=sent, offset_s=offset_s)
         self._write(msgspec.json.encode(line) + b"\n")

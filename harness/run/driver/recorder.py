@@ -1,9 +1,8 @@
-"""The recorder: one order for everything that happens.
+"""Appends the events of clients and nemesis to history.jsonl, in one total order.
 
-Clients and nemesis record through one object, which gives each event its index and time and appends its line to
-history.jsonl with one write to the kernel before it returns. So a harness that is killed at any moment loses nothing
-that was recorded. At worst the last line is incomplete, which readers recognise. (It is not synced to the disk: the
-history survives the harness, not the machine.)
+Each event gets an index and a time, and is written to the kernel before `record` returns. Killing the harness therefore
+loses nothing; at worst the last line is incomplete, which readers detect. The file is not synced, so it does not
+survive a crash of the machine.
 """
 
 from __future__ import annotations
@@ -29,8 +28,8 @@ class Recorder:
 
     def __init__(self, path: Path, now: Callable[[], int]) -> None:
         self._path = path
-        self._why = ""
-        """Why it was closed because of an error: the next attempt to record raises the same."""
+        self._write_error = ""
+        """The write error that closed the recorder. Later attempts to record raise it again."""
         self._begin(now)
         try:
             self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND | os.O_CLOEXEC, 0o644)
@@ -101,22 +100,22 @@ class Recorder:
         self.close()
 
     def close(self) -> None:
-        """Nothing more will be recorded. Safe to call twice."""
+        """Closes the file. Safe to call twice."""
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
 
     def _append(self, line: bytes) -> None:
         if self._file < 0:
-            raise CannotRun(self._why or f"The history {self._path} is closed.")
+            raise CannotRun(self._write_error or f"The history {self._path} is closed.")
         try:
             written = os.write(self._file, line)
             while written < len(line):
                 written += os.write(self._file, line[written:])
         except OSError as error:
             self.close()
-            self._why = f"The history {self._path} cannot be written: {error.strerror}."
-            raise CannotRun(self._why) from error
+            self._write_error = f"The history {self._path} cannot be written: {error.strerror}."
+            raise CannotRun(self._write_error) from error
 
 
 class MemoryRecorder(Recorder):
@@ -130,4 +129,4 @@ class MemoryRecorder(Recorder):
         self.lines.append(line)
 
     def close(self) -> None:
-        """The lines stay."""
+        """Does nothing: the lines remain available."""

@@ -24,63 +24,66 @@ from raftstorm.harness.workload import Workload, owner
 from raftstorm.harness.world import World
 
 EXTRA_CLIENT_OFFSET: Final = 1_000_000
-"""Clients of workloads that a process does not belong to are numbered from here, times the nodes: a client's number is
-the name of its session, and must be unique."""
+"""Offsets the numbers of a process's clients for other workloads. They name sessions, so they must be unique."""
 
 
 class WorkloadMix:
-    """`concurrency`: the processes of all workloads together. `script`: operations that replace the workloads' own in
-    the main phase, if there are any."""
+    """Combines the workloads' generators and clients. A script's operations, if any, replace the main phase."""
 
     def __init__(self, workloads: Sequence[Workload], experiment: Experiment, script: Script | None = None) -> None:
         self._workloads = workloads
         self._experiment = experiment
-        self._played = () if script is None else script.operations
-        self._each = experiment.processes
-        self.concurrency = self._each * len(workloads)
+        self._scripted = () if script is None else script.operations
+        self._per_workload = experiment.processes
+        self.concurrency = self._per_workload * len(workloads)
 
     def client_factory(self, system: System, nodes: Sequence[Node]) -> ClientFactory:
         factories = [workload.client(system, nodes, self._experiment.workload_options) for workload in self._workloads]
 
         def make(world: World, process: int) -> Client:
-            home = process % self.concurrency // self._each
-            if not self._played:
+            home = process % self.concurrency // self._per_workload
+            if not self._scripted:
                 return factories[home](world, process)
             numbers = [
-                process + _away(number, home) * EXTRA_CLIENT_OFFSET * len(nodes) for number in range(len(factories))
+                process + _client_block(number, home) * EXTRA_CLIENT_OFFSET * len(nodes)
+                for number in range(len(factories))
             ]
             return RoutingClient(self._workloads, factories, world, numbers, home)
 
         return make
 
     def main(self, begins_ns: int = 0) -> Generator:
-        """`begins_ns`: the run time now."""
-        if self._played:
+        """Returns the generator for the main phase, which starts at run time `begins_ns`."""
+        if self._scripted:
             ends_ns = begins_ns + round(self._experiment.time_limit * NS)
-            return gen.play(self._played, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
+            return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
         options = self._experiment.workload_options
-        together = self._reserve([workload.generator(options, self._each) for workload in self._workloads])
-        paced = gen.load(self._experiment.rate or None, gen.clients(together))
+        combined = self._reserve([workload.generator(options, self._per_workload) for workload in self._workloads])
+        paced = gen.load(self._experiment.rate or None, gen.clients(combined))
         return gen.time_limit(self._experiment.time_limit, paced)
 
     def final(self, seconds: float, keys: Sequence[str]) -> Generator:
-        """`keys`: all keys of the run so far, oldest first."""
+        """Returns the generator for the final reads of `keys`, which are ordered oldest first."""
         options = self._experiment.workload_options
-        together = self._reserve([workload.final_generator(options, self._each, keys) for workload in self._workloads])
-        return gen.time_limit(seconds, gen.clients(together))
+        combined = self._reserve(
+            [workload.final_generator(options, self._per_workload, keys) for workload in self._workloads]
+        )
+        return gen.time_limit(seconds, gen.clients(combined))
 
     def _reserve(self, generators: Sequence[Generator | None]) -> Generator:
-        return gen.reserve(*((self._each, generator) for generator in generators[:-1]), generators[-1])
+        return gen.reserve(*((self._per_workload, generator) for generator in generators[:-1]), generators[-1])
 
 
-def _away(number: int, home: int) -> int:
-    """0 for the process's own workload."""
+def _client_block(number: int, home: int) -> int:
+    """Returns 0 for the process's own workload, and a distinct positive number for each other one."""
     return 0 if number == home else number + 1
 
 
 class RoutingClient:
-    """A client for every workload, opened on first use. `numbers`: the process number that each of them gets.
-    Operations that belong to no workload go to the process's own one (`home`)."""
+    """Routes each operation to the client of the workload that owns its key, or else of the `home` workload.
+
+    Clients are opened on first use, with the process numbers in `numbers`.
+    """
 
     def __init__(
         self,

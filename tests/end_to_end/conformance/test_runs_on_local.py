@@ -96,7 +96,7 @@ def test_without_an_engine_a_run_works_all_the_same_and_removes_what_a_killed_on
     assert code in (0, 2), err  # so short a run may have had no time for every kind of fault
     assert said["verdict"] != "invalid"
     assert "(--cluster local)" in err.splitlines()[0]
-    assert "removed what a run that was killed had left: killed" in err
+    assert "removed leftovers of a killed run: killed" in err
     recorded = machine.recorded("next")
     assert recorded["options"]["cluster"] == "local"
     assert recorded["engine"].startswith("local processes, Linux")
@@ -244,8 +244,11 @@ def test_a_node_that_does_not_start_is_told_in_a_sentence(machine: Machine, here
     ("asked", "sentence"),
     [
         (["--nemesis", "cpu"], "--cluster local cannot do cpu faults"),
-        (["--image", "mine"], "--image says something about containers"),
-        (["--tcpdump"], "--cluster local cannot do --tcpdump, which keeps what nodes send: give --cluster docker."),
+        (["--image", "mine"], "--image only applies to containers"),
+        (
+            ["--tcpdump"],
+            "--cluster local cannot do --tcpdump, which captures the nodes' traffic: give --cluster docker.",
+        ),
     ],
 )
 def test_what_cannot_be_done_there_is_told_in_a_sentence(here: Here, asked: list[str], sentence: str) -> None:

@@ -132,12 +132,12 @@ def test_a_finding_of_the_simulator_makes_the_run_invalid(capsys: pytest.Capture
         (["--cluster", "sin"], "There is no cluster named 'sin': did you mean 'sim'?"),
         (
             ["--cluster", "sim", "--keep"],
-            "--keep says something about nodes that are processes: --cluster sim has none.",
+            "--keep only applies to real nodes: --cluster sim has none.",
         ),
-        (["--cluster", "sim", "--image", "x"], "--image says something about containers: --cluster sim has none."),
+        (["--cluster", "sim", "--image", "x"], "--image only applies to containers: --cluster sim has none."),
         (
             ["--cluster", "sim", "--tcpdump"],
-            "--cluster sim cannot do --tcpdump, which keeps what nodes send: give --clust",
+            "--cluster sim cannot do --tcpdump, which captures the nodes' traffic: give --clust",
         ),
         (["--cluster", "sim", "--system", "etcd"], "Only the bundled node can be simulated"),
         (["--swarm"], "--swarm is for simulated runs: give --cluster sim too."),

@@ -48,8 +48,8 @@ def test_without_root_all_is_all_but_partitions_and_packets() -> None:
     [
         (["--cluster", "ssh"], "--cluster ssh takes its hosts from an inventory: give --inventory hosts.toml"),
         (["--inventory", "hosts.toml", "--cluster", "docker"], "--inventory names hosts: give --cluster ssh too."),
-        ([*HERE, "--nodes", "4"], "4 nodes take as many hosts: the inventory hosts.toml has 3."),
-        ([*HERE, "--image", "x"], "--image says something about containers: --cluster ssh has none."),
+        ([*HERE, "--nodes", "4"], "4 nodes need as many hosts: the inventory hosts.toml has 3."),
+        ([*HERE, "--image", "x"], "--image only applies to containers: --cluster ssh has none."),
         ([*HERE, "--nemesis", "power"], "--cluster ssh cannot do power faults"),
         (
             ["--cluster", "ssh", "--inventory", "nowhere.toml"],
@@ -74,7 +74,7 @@ def test_bad_input(arguments: list[str], sentence: str, capsys: pytest.CaptureFi
 @pytest.mark.parametrize("kind", ["partition", "packets"])
 def test_packet_filters_take_root(kind: str) -> None:
     write('user = "ann"')
-    sentence = f"--cluster ssh cannot do {kind} faults: packet filters take root, and h1 is given neither the user root"
+    sentence = f"--cluster ssh cannot do {kind} faults: packet filters require root, and h1 is given neither"
     with pytest.raises(BadInput, match=sentence):
         build_experiment({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
 
@@ -82,7 +82,7 @@ def test_packet_filters_take_root(kind: str) -> None:
 def test_traffic_takes_root() -> None:
     write('user = "ann"')
     options = {"cluster": "ssh", "inventory": "hosts.toml", "tcpdump": True}
-    with pytest.raises(BadInput, match="--cluster ssh cannot do --tcpdump, which takes root: h1 is given neither the"):
+    with pytest.raises(BadInput, match="--cluster ssh cannot do --tcpdump, which requires root: h1 is given neither"):
         build_experiment(options)
     write('user = "ann"\nbecome = "sudo"')
     assert build_experiment(options).tcpdump
