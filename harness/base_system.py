@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from typing import Any
 
 from raftstorm.checkers.checker import Checker
@@ -12,8 +13,9 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.bundle import pack
 from raftstorm.harness.plugins import unknown
+from raftstorm.harness.readiness import try_operation, unavailable
 from raftstorm.harness.shell.server import do, log_path, server_pid
-from raftstorm.harness.system import Bug, Session, Status
+from raftstorm.harness.system import READY, Bug, Definite, Indefinite, Session, Status
 from raftstorm.harness.world import World
 
 
@@ -39,9 +41,14 @@ class BaseSystem(ABC):
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
         """A session with one node. Annotate it with the class of your sessions: that shows what they can do."""
 
-    @abstractmethod
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """None if the node does not answer in time."""
+        """Report a node as ready if an operation succeeds. Override this so that faults can target the leader."""
+        try:
+            with closing(self.connect(world, node, timeout_s=timeout_s, session="")) as session:
+                await try_operation(session, self.read_modes[0])
+        except (Definite, Indefinite) as error:
+            return await unavailable(world, node, str(error))
+        return Status(id=node.name, role=READY)
 
     async def bring(self, node: Node, files: Mapping[str, bytes]) -> None:
         """Writes files on the node, by their paths below its folder of code, where servers start. Raises

@@ -10,8 +10,9 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Definite, Indefinite
-from raftstorm.harness.world import Connection, Disconnected, Unreachable, World
+from raftstorm.harness.request_guard import RequestGuard
+from raftstorm.harness.system import Indefinite
+from raftstorm.harness.world import Connection, World
 
 T = TypeVar("T")
 
@@ -26,23 +27,22 @@ class LineSession:
         self.session = session
         self._world, self._node, self._timeout_s = world, node, timeout_s
         self._connection: Connection | None = None
+        self._guard = RequestGuard(world, self.close, lambda error, sent: type(error).__name__.lower())
 
     async def exchange(self, request: bytes, parse: Callable[[bytes], T]) -> T:
         """The server's answer to a line (without its newline), as `parse` reads it; if `parse` raises ValueError, there
         is no valid answer. Raises Definite if nothing was sent, otherwise Indefinite."""
-        sent = False
+        return await self._guard.run(self._round_trip(request, parse), self._timeout_s)
+
+    async def _round_trip(self, request: bytes, parse: Callable[[bytes], T]) -> T:
+        connection = self._connection or await self._connect()
+        connection.send(request + b"\n")
+        self._guard.sent = True
         try:
-            async with self._world.timeout(self._timeout_s):
-                connection = self._connection or await self._connect()
-                connection.send(request + b"\n")
-                sent = True
-                return parse(await connection.receive())
-        except (Unreachable, Disconnected, TimeoutError, ValueError) as error:
+            return parse(await connection.receive())
+        except ValueError as error:
             self.close()
-            raise (Indefinite if sent else Definite)(type(error).__name__.lower()) from error
-        except BaseException:  # an answer that still comes would be taken for the next one's
-            self.close()
-            raise
+            raise Indefinite(type(error).__name__.lower()) from error
 
     def close(self) -> None:
         connection, self._connection = self._connection, None

@@ -1,6 +1,7 @@
-"""Workloads, systems, faults and checkers are found by entry points, so that another package can add its own.
+"""Find workloads, systems, faults and checkers, and attribute exceptions to them.
 
-Groups: raftstorm.workloads, raftstorm.systems, raftstorm.faults, raftstorm.checkers.
+Installed packages register plug-ins in the entry point groups raftstorm.workloads, raftstorm.systems, raftstorm.faults
+and raftstorm.checkers. A system can also be named by its location: `FILE.py`, `FILE.py:NAME` or `module:NAME`.
 """
 
 from __future__ import annotations
@@ -9,42 +10,95 @@ import sys
 from collections.abc import Iterable
 from difflib import get_close_matches
 from functools import cache
+from traceback import walk_tb
 from typing import TYPE_CHECKING, Any
 
-from raftstorm.harness.errors import BadInput
+from raftstorm.checkers.tracebacks import describe_exception, package_of
+from raftstorm.harness import system_loader
+from raftstorm.harness.errors import BadInput, RaftstormError
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
+_packages: set[str] = set()
+"""The top-level packages that plug-ins were loaded from."""
+_systems: dict[str, Any] = {}
+"""Systems that were loaded by location or passed as objects, by absolute location."""
 
-def _points(kind: str) -> Iterable[EntryPoint]:
+
+def _entry_points(kind: str) -> Iterable[EntryPoint]:
     return [point for point in _installed(tuple(sys.path)) if point.group == f"raftstorm.{kind}s"]
 
 
 @cache
 def _installed(path: tuple[str, ...]) -> list[EntryPoint]:
-    """The entry points of our groups. Every package that is installed is looked at, which takes a while."""
-    from importlib.metadata import entry_points  # takes as long to import as everything else that a short check needs
+    """Scan all installed packages for our entry points. This is slow, so the result is cached per import path."""
+    from importlib.metadata import entry_points  # importing it would double the start-up time of a short check
 
     points = entry_points()
     return [point for group in points.groups if group.startswith("raftstorm.") for point in points.select(group=group)]
 
 
 def names(kind: str) -> list[str]:
-    """All names of a kind: "workload", "system", "fault" or "checker"."""
-    return sorted({point.name for point in _points(kind)})
+    """List the installed plug-ins of a kind: "workload", "system", "fault" or "checker"."""
+    return sorted({point.name for point in _entry_points(kind)})
 
 
 def load(kind: str, name: str) -> Any:
-    """The object behind a name. Raises BadInput, with the nearest name, if there is none."""
-    for point in _points(kind):
-        if point.name == name:
-            return point.load()
+    """Return a plug-in. Raises BadInput if it does not exist or fails to import."""
+    try:
+        if kind == "system" and system_loader.is_location(name):
+            return _load_system(name)
+        for point in _entry_points(kind):
+            if point.name == name:
+                _remember(point.module)
+                plugin = point.load()
+                return plugin.as_system() if hasattr(plugin, "as_system") else plugin
+    except RaftstormError:
+        raise
+    except (Exception, SystemExit) as error:
+        raise BadInput(f"The {kind} {name} could not be loaded: {describe(error)}.") from error
     raise unknown(kind, name, names(kind))
 
 
+def _load_system(location: str) -> Any:
+    key = system_loader.absolute(location)
+    if key not in _systems:
+        _remember(system_loader.module_name(location))
+        _systems[key] = system_loader.to_system(system_loader.import_object(location), location)
+    return _systems[key]
+
+
+def register_system(system: Any) -> str:
+    """Return the value of `--system` for a name, path, client class or system object. Raises BadInput."""
+    if isinstance(system, str) or hasattr(system, "__fspath__"):
+        return str(system)
+    location = system_loader.locate(system)
+    _systems[location] = system_loader.to_system(system, repr(system))
+    _remember(system.__module__)
+    return location
+
+
+def is_available(system: str) -> bool:
+    """Return False if loading this system would import a file or module that this process has not been given."""
+    return not system_loader.is_location(system) or system_loader.absolute(system) in _systems
+
+
+def _remember(module: str) -> None:
+    _packages.update({module.partition(".")[0]} - {"raftstorm"})
+
+
+def describe(error: BaseException) -> str:
+    """Describe an exception in one line, pointing at plug-in code if any was involved."""
+    return describe_exception(error, _packages)
+
+
+def raised_by_plugin(error: BaseException) -> bool:
+    return any(package_of(frame) in _packages for frame, _ in walk_tb(error.__traceback__))
+
+
 def unknown(kind: str, name: str, known: list[str]) -> BadInput:
-    """The error for a name that does not exist, with the nearest that does."""
+    """Build the error for an unknown name, suggesting the closest known one."""
     nearest = get_close_matches(name, known, n=1)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"there are: {', '.join(known) or 'none'}."
     return BadInput(f"There is no {kind} named {name!r}: {hint}")

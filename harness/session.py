@@ -180,7 +180,7 @@ _WORDS: Final[dict[type, str]] = {
 
 def offers(system: System, capability: type) -> bool:
     """Whether the system's sessions have all methods of a protocol, according to the annotated class of `connect`."""
-    session = get_type_hints(type(system).connect).get("return", KeyValue)
+    session = getattr(system, "session_class", None) or get_type_hints(type(system).connect).get("return", KeyValue)
     return isinstance(session, type) and issubclass(session, capability)
 
 

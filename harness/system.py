@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -17,19 +17,27 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Membership, Processes, Replacements, Stored
 from raftstorm.harness.world import World
 
+READY: Final = "ready"
+"""The role of a node that serves requests, in a system that does not report a leader."""
+UNAVAILABLE: Final = "unavailable"
+"""The role of a node that accepts connections but does not serve requests."""
+
 
 class Status(msgspec.Struct, kw_only=True, frozen=True):
-    """What a node reports about itself. Clocks are in nanoseconds, None if it does not report them: `wall` is the time
-    that its own process sees (a clock fault shows here), `mono` its CLOCK_MONOTONIC (drift shows here)."""
+    """A node's view of itself. Only `role` is required; faults target the "leader" with the highest term."""
 
-    id: str
-    term: int
+    id: str = ""
+    term: int = 0
     role: str
-    leader: str | None
-    commit: int
-    applied: int
+    leader: str | None = None
+    commit: int = 0
+    applied: int = 0
     wall: int | None = None
+    """The server's wall clock in nanoseconds, which verifies clock faults."""
     mono: int | None = None
+    """The server's CLOCK_MONOTONIC in nanoseconds, which verifies drift."""
+    detail: str | None = None
+    """Why the node does not serve requests, if that is known."""
 
 
 class Bug(msgspec.Struct, kw_only=True, frozen=True):
@@ -173,12 +181,15 @@ class TellsVersion(Protocol):
         """None if the node does not answer in time."""
 
 
-class Held(msgspec.Struct, frozen=True):
+class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a node holds of one part of its state, once it has applied the log up to this index."""
 
     applied: int
     content: dict[str, int | str]
     """Whatever must be the same for all nodes: a revision, a number of messages, a hash."""
+    entries: dict[str, str] = {}
+    """Immutable items, such as messages by sequence number. All nodes that have an item must agree on it, even if they
+    have applied different indexes."""
 
 
 @runtime_checkable
@@ -239,6 +250,8 @@ class Traits:
     """The ports that nodes use among themselves, in the same form as `client_ports`."""
     data_directory: str | None = None
     """Where an unmodified image stores its data, if the volumes in the compose file do not make that clear."""
+    omitted_operations: Sequence[str] = ()
+    """Session methods that workloads must not call: "cas", "set_remove" or "set_contains"."""
     client_only: bool = False
     """True if the system cannot install or start servers, so that they must come from a compose file."""
 

@@ -37,6 +37,8 @@ class WorkloadOptions:
     lease_share: float | None = 0.9
     """What is left of a lease's time, by a true clock, where nodes' clocks run as fast as nodes have to expect. None:
     they run faster than that, and no lease need last."""
+    omitted_operations: Sequence[str] = ()
+    """Session methods that the system does not have, such as "cas"."""
 
 
 class Workload(Protocol):

@@ -19,7 +19,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.stored import stored
 from raftstorm.results.errors import StoreError
 from raftstorm.results.report.values import mapping, mappings, plain
-from raftstorm.results.report.wording import interrupted_words
+from raftstorm.results.report.wording import NOT_APPLICABLE, interrupted_words, outcome
 from raftstorm.results.store import RunFolder, write_atomically
 
 MOST_ANOMALIES: Final = 50
@@ -58,7 +58,7 @@ def junit(name: str, verdict: Mapping[str, Any]) -> bytes:
         tests=str(len(results)),
         failures=str(bad.count(Verdict.INVALID)),
         errors=str(sum(word not in (Verdict.INVALID, Verdict.VALID) for word in bad)),
-        skipped="0",
+        skipped=str(sum(outcome(result) == NOT_APPLICABLE for result in results)),
         time=clean(verdict.get("seconds", 0)),
     )
     _properties(suite, verdict)
@@ -109,6 +109,8 @@ def _case(suite: ElementTree.Element, name: str, result: Mapping[str, Any], whys
     elif result.get("verdict") != Verdict.VALID:
         reason = clean(result.get("reason") or "unknown, without a reason")
         ElementTree.SubElement(case, "error", type="unknown", message=reason).text = reason
+    elif outcome(result) == NOT_APPLICABLE:
+        ElementTree.SubElement(case, "skipped", message="not applicable: there was nothing to check")
 
 
 def _kind(anomalies: list[dict[str, Any]]) -> str:

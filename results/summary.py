@@ -15,7 +15,7 @@ from raftstorm.results.availability import RECOVERY, availability, by_kind, gap_
 from raftstorm.results.cause.stored import stored
 from raftstorm.results.report.reads import Mode, modes
 from raftstorm.results.report.values import mapping, mappings, plain
-from raftstorm.results.report.wording import SYMBOLS, interrupted_words, worst_first
+from raftstorm.results.report.wording import SYMBOLS, interrupted_words, outcome, worst_first
 
 MOST_ANOMALIES: Final = 3
 NARROWEST: Final = 60
@@ -98,7 +98,7 @@ def _checkers(results: Sequence[Mapping[str, Any]], columns: int) -> str:
 
 
 def _judged(result: Mapping[str, Any]) -> str:
-    word = plain(result.get("verdict"), 20)
+    word = outcome(result)
     return f"{SYMBOLS.get(word, '?')} {word}"
 
 

@@ -41,7 +41,7 @@ class RegisterWorkload:
         return registers(
             PREFIX,
             _mode(options),
-            SHARES,
+            Shares(SHARES.write + SHARES.cas) if "cas" in options.omitted_operations else SHARES,
             keys=options.keys,
             ops_per_key=options.ops_per_key,
             processes=processes,
@@ -55,7 +55,8 @@ class RegisterWorkload:
         return is_key(PREFIX, operation.key)
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
-        return (*checkers_of(_mode(options), options.judge_reads), Statistics(MINIMUM))
+        minimum = {f: count for f, count in MINIMUM.items() if f not in options.omitted_operations}
+        return (*checkers_of(_mode(options), options.judge_reads), Statistics(minimum))
 
 
 def _mode(options: WorkloadOptions) -> str:

@@ -27,11 +27,16 @@ REMOVED: Final = 0.15
 def updates(number: int, context: Context) -> Invocation:
     if context.dice.random() < REMOVED:
         return Invocation(f="remove", value=context.dice.below(number + 1))
+    return additions(number, context)
+
+
+def additions(number: int, context: Context) -> Invocation:
     return Invocation(f="add", value=number)
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return half_read(gen.numbered(updates), options, processes)
+    update = additions if "set_remove" in options.omitted_operations else updates
+    return half_read(gen.numbered(update), options, processes)
 
 
 async def call(session: Sets, invocation: Invocation, min_index: int) -> Answer:

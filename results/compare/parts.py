@@ -15,6 +15,7 @@ from raftstorm.results.failure import failures
 from raftstorm.results.figures import THROUGHPUT, figures
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.report.values import mapping, mappings, number, option, plain
+from raftstorm.results.report.wording import outcome
 
 Sides = tuple[Side, Side]
 TOLD = TypeVar("TOLD")
@@ -63,7 +64,7 @@ def _verdicts(sides: Sides) -> Iterable[Row]:
 
 def _judged(side: Side) -> dict[str, str]:
     rows = mappings(side.verdict.get("checkers"))
-    return {plain(row.get("checker"), 60): plain(row.get("verdict"), 20) for row in rows}
+    return {plain(row.get("checker"), 60): outcome(row) for row in rows}
 
 
 def _options(sides: Sides) -> Iterable[Row]:

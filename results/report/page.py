@@ -196,7 +196,11 @@ def _with_messages(
 def _results(verdict: Mapping[str, Any]) -> list[dict[str, Any]]:
     """The checkers' results, the worst first, each with its promise."""
     results = [
-        {**result, "promise": wording.promise(plain(result.get("checker")), mapping(result.get("details")))}
+        {
+            **result,
+            "outcome": wording.outcome(result),
+            "promise": wording.promise(plain(result.get("checker")), mapping(result.get("details"))),
+        }
         for result in mappings(verdict.get("checkers"))
     ]
     return wording.worst_first(results)

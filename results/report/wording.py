@@ -41,7 +41,8 @@ PROMISES: Final = (
 """What a checker requires of the cluster, by a part of the checker's name (after its workload's); the first match
 counts."""
 
-SYMBOLS: Final = {Verdict.VALID.value: "✓", Verdict.INVALID.value: "✗", Verdict.UNKNOWN.value: "?"}
+NOT_APPLICABLE: Final = "not applicable"
+SYMBOLS: Final = {Verdict.VALID.value: "✓", Verdict.INVALID.value: "✗", Verdict.UNKNOWN.value: "?", NOT_APPLICABLE: "-"}
 _ORDER: Final = (Verdict.INVALID.value, Verdict.UNKNOWN.value, Verdict.VALID.value)
 _OPTIONS_OF_ONE_RUN: Final = ("--name", "--runs", "--seed")
 
@@ -52,6 +53,12 @@ def promise(checker: str, details: Mapping[str, Any]) -> str:
         return plain(details["promise"], 400)
     name = checker.rsplit(": ", 1)[-1].lower()
     return next((words for part, words in PROMISES if part in name), "")
+
+
+def outcome(result: Mapping[str, Any]) -> str:
+    """Return the verdict to display for a checker. One that had nothing to check has not passed."""
+    verdict = plain(result.get("verdict"), 20)
+    return NOT_APPLICABLE if verdict == Verdict.VALID and result.get("operations") == 0 else verdict
 
 
 def worst_first(results: Iterable[RESULT]) -> list[RESULT]:
@@ -79,7 +86,7 @@ def headline(verdict: Mapping[str, Any] | None) -> tuple[str, str]:
     if word == Verdict.UNKNOWN:
         return "Unknown", f"Nothing was seen to break, but this run does not prove that everything held.{ended}"
     if word == Verdict.VALID:
-        return "Valid", _held(verdict, results)
+        return "Valid", _held(verdict, [result for result in results if outcome(result) != NOT_APPLICABLE])
     return "Not judged", "verdict.json has no known verdict."
 
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+import msgspec
+
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Held, TellsState
@@ -33,7 +35,7 @@ async def collect_final_states(world: World, system: TellsState, nodes: Sequence
     end = world.now() + int(CONVERGENCE_TIMEOUT_S * 1e9)
     while True:
         requests = {node.name: system.state(world, node, timeout_s=REQUEST_TIMEOUT_S) for node in nodes}
-        states = await gather(world, requests, name="state")
+        states = keep_first_conflict(await gather(world, requests, name="state"))
         if compare_states(states).verdict is Verdict.VALID or world.now() > end:
             return None if {} in states.values() and not any(states.values()) else states
         await world.sleep(POLL_INTERVAL_S)
@@ -43,7 +45,9 @@ def compare_states(states: States) -> Result:
     """Returns invalid if states differ at the same index, and unknown if indexes differ or a node did not respond."""
     silent = [node for node, parts in states.items() if parts is None]
     parts = sorted({part for reported in states.values() if reported is not None for part in reported})
-    anomalies = [anomaly for part in parts for anomaly in _divergences(part, states)]
+    anomalies = [
+        anomaly for part in parts for anomaly in _conflicting_entry(part, states) or _divergences(part, states)
+    ]
     gaps = [f"{', '.join(silent)} did not report its state"] if silent else [*_index_mismatches(parts, states)]
     verdict = Verdict.INVALID if anomalies else Verdict.UNKNOWN if gaps else Verdict.VALID
     return Result(
@@ -104,3 +108,33 @@ def _has(nodes: Sequence[str]) -> str:
 
 def _describe(held: Held, names: Sequence[str]) -> str:
     return ", ".join(f"{name} {held.content[name]}" if name in held.content else f"no {name}" for name in names)
+
+
+def keep_first_conflict(states: States) -> States:
+    """Drop all `Held.entries` except the first on which nodes disagree, so that run.json stays small."""
+
+    def trim(part: str, held: Held) -> Held:
+        name = _first_conflict(part, states)
+        return msgspec.structs.replace(held, entries={key: value for key, value in held.entries.items() if key == name})
+
+    return {node: parts and {part: trim(part, held) for part, held in parts.items()} for node, parts in states.items()}
+
+
+def _entries(part: str, states: States) -> dict[str, dict[str, str]]:
+    return {node: parts[part].entries for node, parts in states.items() if parts and part in parts}
+
+
+def _first_conflict(part: str, states: States) -> str | None:
+    seen: dict[str, str] = {}
+    items = (item for entries in _entries(part, states).values() for item in entries.items())
+    return next((name for name, value in items if seen.setdefault(name, value) != value), None)
+
+
+def _conflicting_entry(part: str, states: States) -> list[Anomaly]:
+    if (name := _first_conflict(part, states)) is None:
+        return []
+    values = {node: entries[name] for node, entries in _entries(part, states).items() if name in entries}
+    listing = ", ".join(f"{node} has {value!r}" for node, value in values.items())
+    text = f"after all faults were healed, members disagreed on {name} of {part}: {listing}"
+    held = {node: {name: value} for node, value in values.items()}
+    return [Anomaly(kind="members-differ", text=text, details={"part": part, "held": held})]

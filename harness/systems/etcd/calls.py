@@ -11,11 +11,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Definite, Indefinite
+from raftstorm.harness.request_guard import RequestGuard, failure_reason
 from raftstorm.harness.systems.etcd.connection import EtcdConnection, dial
-from raftstorm.harness.systems.etcd.errors import NO_HELLO, REFUSED, TIMEOUT
 from raftstorm.harness.systems.etcd.wire import Message
-from raftstorm.harness.world import Disconnected, Unreachable, World
+from raftstorm.harness.world import Disconnected, World
 from raftstorm.harness.world.sync import Lock
 
 
@@ -42,37 +41,24 @@ class Calls:
         self._timeout_s = timeout_s
         self._connection: EtcdConnection | None = None
         self._turn = Lock(world)
+        self._guard = RequestGuard(world, self.close, _reason)
 
     async def call(self, path: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None) -> Message:
         """`request` None: a GET, without a body. Raises Definite, Indefinite."""
         async with self._turn:
-            return await self._call(path, request, self._timeout_s if timeout_s is None else timeout_s)
+            return await self._guard.run(
+                self._exchange(path, request), self._timeout_s if timeout_s is None else timeout_s
+            )
 
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
-    async def _call(self, path: str, request: Mapping[str, Any] | None, timeout_s: float) -> Message:
-        sent = False
-        try:
-            async with self._world.timeout(timeout_s):
-                connection = await self._send(path, request)
-                sent = True
-                return await connection.receive()
-        except (Definite, Indefinite):
-            raise
-        except Unreachable:
-            raise Definite(REFUSED) from None
-        except TimeoutError:
-            self.close()
-            raise (Indefinite(TIMEOUT) if sent else Definite(NO_HELLO)) from None
-        except Disconnected as error:
-            self.close()
-            raise (Indefinite(str(error)) if sent else Definite(REFUSED)) from None
-        except BaseException:
-            self.close()
-            raise
+    async def _exchange(self, path: str, request: Mapping[str, Any] | None) -> Message:
+        connection = await self._send(path, request)
+        self._guard.sent = True
+        return await connection.receive()
 
     async def _send(self, path: str, request: Mapping[str, Any] | None) -> EtcdConnection:
         """Uses the open connection, or a new one if that is known to be broken and nothing was sent."""
@@ -85,3 +71,7 @@ class Calls:
         self._connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)
         self._connection.send(path, request)
         return self._connection
+
+
+def _reason(error: Exception, sent: bool) -> str:
+    return str(error) if sent and isinstance(error, Disconnected) else failure_reason(error, sent)

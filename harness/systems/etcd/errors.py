@@ -15,6 +15,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from raftstorm.harness.request_guard import MALFORMED as MALFORMED
+from raftstorm.harness.request_guard import NO_HELLO as NO_HELLO
+from raftstorm.harness.request_guard import REFUSED as REFUSED
+from raftstorm.harness.request_guard import TIMEOUT as TIMEOUT
 from raftstorm.harness.system import Definite, Indefinite, Refused
 
 
@@ -84,15 +88,6 @@ MEANINGS: Final[Mapping[str, Meaning]] = {
 }
 """Message -> what it means."""
 
-REFUSED: Final = "connection-refused"
-"""The connection was refused, or broke before the server answered a question that changes nothing: the request was not
-sent."""
-NO_HELLO: Final = "no-hello"
-"""No server answered that question in time: the request was not sent."""
-TIMEOUT: Final = "timeout"
-"""The request was sent, and no answer came in time."""
-MALFORMED: Final = "malformed-answer"
-"""The answer makes no sense."""
 UNKNOWN: Final = "unknown-error"
 """An error that is in no table; etcd's own words follow."""
 NOT_CAUGHT_UP: Final = "not-caught-up"

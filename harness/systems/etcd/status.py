@@ -7,18 +7,26 @@ break anything.
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
+from hashlib import sha256
 from typing import Final
+
+import msgspec
 
 from raftstorm.harness.system import Definite, Held, Status
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.calls import Calls
+from raftstorm.harness.systems.etcd.connection import VERSION
 
 VARIABLES: Final = "/debug/vars"
 RAFT: Final = "raft.status"
 MEMBERS: Final = "/v3/cluster/member/list"
 STATUS: Final = "/v3/maintenance/status"
-HASH: Final = "/v3/maintenance/hash"
+HASH_KV: Final = "/v3/maintenance/hashkv"
+HASH_KV_SINCE: Final = (3, 5, 10)
+"""Older gateways only expose Hash, which is meant for etcd's own tests and covers more than the keys."""
+RANGE: Final = "/v3/kv/range"
 
 
 async def ask_status(calls: Calls, name: str) -> Status:
@@ -38,11 +46,22 @@ async def ask_state(calls: Calls) -> Held | None:
     """What the node holds: its revision, and the hash of all revisions up to that one. None if it has applied something
     meanwhile. Only for nodes that belong to the cluster (see above). Raises Definite, Indefinite."""
     before = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
-    hashed = await calls.call(HASH, {})
+    content = await _hash_keys(calls)
     after = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
     if before != after:
         return None
-    return Held(after, {"revision": wire.revision(hashed), "hash": wire.whole(hashed, "hash")})
+    return Held(after, content)
+
+
+async def _hash_keys(calls: Calls) -> dict[str, int | str]:
+    """Hash all revisions with HashKV or, on older servers, the current keys as this member stores them."""
+    version = wire.text(await calls.call(VERSION, None), "etcdserver")
+    if tuple(map(int, re.findall(r"\d+", version))) >= HASH_KV_SINCE:
+        response = await calls.call(HASH_KV, {})
+        return {"revision": wire.revision(response), "hash": wire.whole(response, "hash")}
+    response = await calls.call(RANGE, {**wire.EVERYTHING, "serializable": True})
+    keys = msgspec.json.encode(wire.several(response, "kvs"), order="sorted")
+    return {"revision": wire.revision(response), "hash": sha256(keys).hexdigest()[:16]}
 
 
 async def _names(calls: Calls) -> dict[str, str]:

@@ -15,12 +15,12 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.base_system import BaseSystem
+from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Membership, Processes
-from raftstorm.harness.plugins import unknown
-from raftstorm.harness.shell.server import end_server, log_path, remove_data, server_pid, start_server
-from raftstorm.harness.system import Bug, Definite, Held, Indefinite, Program, Status
+from raftstorm.harness.shell.server import end_server, remove_data, start_server
+from raftstorm.harness.system import Definite, Held, Indefinite, Program, Status
 from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
@@ -34,26 +34,20 @@ from raftstorm.harness.world import World
 TOKEN: Final = "raftstorm"
 
 
-class EtcdSystem:
-    """A `System`. It has no options."""
-
+class EtcdSystem(BaseSystem):
     name = "etcd"
     program: Final = Program("etcd", package="etcd-server")
-    packages: Final[Sequence[str]] = (program.package,)
-    read_modes: Final[Sequence[str]] = READ_MODES
-    lacks: Final[Mapping[str, str]] = {
+    packages: Sequence[str] = (program.package,)
+    read_modes: Sequence[str] = READ_MODES
+    client_ports: Sequence[int] = (2379,)
+    peer_ports: Sequence[int] = (2380,)
+    lacks: Mapping[str, str] = {
         "clocks": "etcd is a Go program and asks the kernel for the time, so libfaketime does not reach it",
         "disks": "etcd panics when a disk fails, which looks like a panic over its own mistake",
     }
 
     def checkers(self) -> Sequence[Checker]:
         return (EtcdLogs(),)
-
-    def check(self, options: Mapping[str, Any]) -> None:
-        if options.get("source") is not None:
-            raise BadInput("--node-source brings a changed node of the system raft: --system etcd takes none.")
-        if options.get("bug") is not None:
-            raise unknown("bug of etcd", options["bug"], ["none"])
 
     def demands(self) -> Mapping[str, str]:
         return {"etcd (install etcd-server)": self.program.test}
@@ -65,9 +59,6 @@ class EtcdSystem:
 
     async def start(self, node: Node) -> int:
         return await start_server(node, [self.program.command, "--config-file", config_path(node)])
-
-    async def pid(self, node: Node) -> int | None:
-        return await server_pid(node)
 
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> EtcdSession:
         return EtcdSession(world, node, timeout_s=timeout_s, session=session)
@@ -120,12 +111,6 @@ class EtcdSystem:
             return None
         finally:
             calls.close()
-
-    def log_files(self, node: Node) -> Mapping[str, str]:
-        return {"node.log": log_path(node)}
-
-    def bugs(self, options: Mapping[str, Any]) -> Mapping[str, Bug]:
-        return {}
 
 
 def config_path(node: Node) -> str:

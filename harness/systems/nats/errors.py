@@ -13,14 +13,10 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.harness.request_guard import BROKEN as BROKEN
+from raftstorm.harness.request_guard import MALFORMED as MALFORMED
 from raftstorm.harness.system import Definite, Indefinite, Refused
 
-REFUSED: Final = "connection-refused"
-"""The connection was refused, or broke before the server answered a PING."""
-NO_HELLO: Final = "no-hello"
-TIMEOUT: Final = "timeout"
-BROKEN: Final = "connection-broken"
-MALFORMED: Final = "malformed-answer"
 NO_RESPONDERS: Final = "no-responders"
 """Status 503: the server knew of nobody who takes such messages (the stream has no leader, say), and dropped it."""
 CONFLICT: Final = "conflict"

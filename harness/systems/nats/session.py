@@ -17,11 +17,12 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from raftstorm.harness.node import Node
+from raftstorm.harness.request_guard import RequestGuard
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.nats import errors
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
 from raftstorm.harness.systems.nats.errors import ApiError, decoded, refusal
-from raftstorm.harness.world import Disconnected, Unreachable, World
+from raftstorm.harness.world import World
 
 T = TypeVar("T")
 
@@ -32,6 +33,8 @@ STALE: Final = "stale"
 REMEMBERED_NS: Final = 3_600 * 10**9
 """For how long the stream knows a message by its id."""
 CREATE_AGAIN_S: Final = 0.2
+END_OF_BATCH: Final = 204
+NOT_FOUND: Final = 404
 AT_ONCE: Final = 500
 """Messages in one answer to a stale read. (Servers before 2.11 give one.)"""
 
@@ -66,8 +69,7 @@ class NatsSession:
         self._timeout_s = timeout_s
         self._replicas = replicas
         self._connection: NatsConnection | None = None
-        self._sent = False
-        """Whether something was sent that may change the stream."""
+        self._guard = RequestGuard(world, self.close)
 
     # Streams
 
@@ -102,23 +104,7 @@ class NatsSession:
             connection.close()
 
     async def _call(self, work: Coroutine[Any, Any, T]) -> T:
-        """Within its time limit. Raises Definite, Indefinite: what was only read, or sent to find the stream, may have
-        failed in any way."""
-        self._sent = False
-        try:
-            async with self._world.timeout(self._timeout_s):
-                return await work
-        except (Definite, Indefinite):
-            raise
-        except TimeoutError:
-            self.close()
-            raise (Indefinite(errors.TIMEOUT) if self._sent else Definite(errors.NO_HELLO)) from None
-        except (Unreachable, Disconnected):
-            self.close()
-            raise (Indefinite(errors.BROKEN) if self._sent else Definite(errors.REFUSED)) from None
-        except BaseException:
-            self.close()
-            raise
+        return await self._guard.run(work, self._timeout_s)
 
     # One question at a time
 
@@ -126,7 +112,7 @@ class NatsSession:
         """The message's place in the stream. Raises Definite, Indefinite."""
         connection = await self._connected()
         connection.ask(subject, msgspec.json.encode(message), headers)
-        self._sent = True
+        self._guard.sent = True
         told = decoded(_taken(await connection.answer()).body, Acknowledgement)
         if told.error is not None:
             raise refusal(told.error)
@@ -159,8 +145,10 @@ class NatsSession:
         told = decoded(_taken(await connection.answer()).body, Found)
         if told.error is not None and told.error.err_code != errors.NO_SUCH_MESSAGE:
             raise refusal(told.error)
-        if told.message is None:
+        if told.error is not None:
             return None
+        if told.message is None:
+            raise Indefinite(errors.MALFORMED)
         return told.message.seq, decoded(b64decode(told.message.data), Any)
 
     async def _direct(self, which: Mapping[str, Any]) -> list[tuple[int, Any]]:
@@ -171,7 +159,9 @@ class NatsSession:
         while (message := _taken(await connection.answer())).status is None:
             found.append((_sequence(message), decoded(message.body, Any)))
             if "Nats-Num-Pending" not in message.headers:
-                break
+                return found
+        if message.status not in (END_OF_BATCH, NOT_FOUND):
+            raise Definite(f"direct-get-status-{message.status}")
         return found
 
     async def _connected(self) -> NatsConnection:

@@ -10,18 +10,22 @@ our cuts.
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Mapping, Sequence
+from hashlib import sha256
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.harness.base_system import BaseSystem
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.server import start_server
+from raftstorm.harness.shell.server import PROGRAMS, start_server
 from raftstorm.harness.system import Definite, Held, Indefinite, Program, Status
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
 from raftstorm.harness.systems.nats.errors import decoded
+from raftstorm.harness.systems.nats.message_store import read_messages
 from raftstorm.harness.systems.nats.session import LINEARIZABLE, STALE, STREAM, USER, NatsSession
 from raftstorm.harness.world import Disconnected, Unreachable, World
 
@@ -81,6 +85,8 @@ class NatsSystem(BaseSystem):
     program: Final = Program("nats-server", package="nats-server")
     packages: Sequence[str] = (program.package,)
     read_modes: Sequence[str] = (LINEARIZABLE, STALE)
+    client_ports: Sequence[int] = (4222,)
+    peer_ports: Sequence[int] = (6222,)
     workloads: Sequence[str] = ("stream",)
     lacks: Mapping[str, str] = {
         "clocks": "NATS is a Go program and asks the kernel for the time, so libfaketime does not reach it",
@@ -101,7 +107,19 @@ class NatsSystem(BaseSystem):
             raise BadInput(f"A stream of NATS has at most {MOST_REPLICAS} replicas: give --nodes {MOST_REPLICAS}.")
         self._replicas = len(nodes)
         for node in nodes:
+            if self._sync_interval is not None:
+                await self._require_sync_interval(node)
             await node.control.write_file(config_path(node), configuration(node, nodes, self._sync_interval))
+
+    async def _require_sync_interval(self, node: Node) -> None:
+        programs = shlex.quote(f"{node.layout.code}/{PROGRAMS}")
+        output = await node.control.run(f'PATH={programs}:"$PATH" {self.program.command} --version')
+        version = re.search(r"(\d+)\.(\d+)\.\d+", output.stdout)
+        if version and (int(version[1]), int(version[2])) < (2, 10):
+            raise BadInput(
+                f"--system {self.name} needs nats-server 2.10 or later for sync_interval, but {node.name} has "
+                f"{version[0]}: pass a newer executable with --server."
+            )
 
     async def start(self, node: Node) -> int:
         return await start_server(node, [self.program.command, "--config", config_path(node)])
@@ -129,7 +147,13 @@ class NatsSystem(BaseSystem):
         if told is None:
             return None
         group, stream = told
-        return {} if group is None or stream is None else {"the stream": Held(group.applied, _content(stream.state))}
+        if group is None or stream is None:
+            return {}
+        try:
+            messages = await read_messages(node, f"{node.layout.data}/nats/jetstream/{ACCOUNT}/streams/{STREAM}/msgs")
+        except ControlError:
+            return None
+        return {"the stream": _replica_state(group.applied, stream.state, messages)}
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         try:
@@ -188,8 +212,11 @@ async def _told(connection: NatsConnection, what: str, options: Mapping[str, Any
     return msgspec.convert(decoded(message.body, dict[str, Any]).get("data") or {}, type_)
 
 
-def _content(state: StreamState) -> dict[str, int | str]:
-    return {"messages": state.messages, "first": state.first_seq, "last": state.last_seq}
+def _replica_state(applied: int, state: StreamState, messages: Mapping[int, str]) -> Held:
+    entries = {f"message {seq}": messages[seq] for seq in sorted(messages) if state.first_seq <= seq <= state.last_seq}
+    digest = sha256(msgspec.json.encode(entries)).hexdigest()[:16]
+    counts = {"messages": state.messages, "first": state.first_seq, "last": state.last_seq}
+    return Held(applied, {**counts, "hash": digest}, entries)
 
 
 def config_path(node: Node) -> str:

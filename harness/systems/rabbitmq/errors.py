@@ -18,14 +18,9 @@ from typing import Final
 from pamqp.commands import Basic, Channel, Connection
 from pamqp.exceptions import CLASS_MAPPING
 
+from raftstorm.harness.request_guard import MALFORMED as MALFORMED
+from raftstorm.harness.request_guard import failure_reason
 from raftstorm.harness.world import Disconnected
-
-REFUSED: Final = "connection-refused"
-"""Refused, or broken before the server had opened a channel."""
-NO_HELLO: Final = "no-hello"
-TIMEOUT: Final = "timeout"
-BROKEN: Final = "connection-broken"
-MALFORMED: Final = "malformed-answer"
 
 NOT_TAKEN: Final[Mapping[type, str]] = {
     Basic.Return: "no-such-queue",
@@ -46,8 +41,4 @@ def closed(closing: Channel.Close | Connection.Close) -> Closed:
 
 def reason(error: Exception, *, greeted: bool) -> str:
     """`greeted`: whether the server had opened a channel."""
-    if isinstance(error, TimeoutError):
-        return TIMEOUT if greeted else NO_HELLO
-    if isinstance(error, Closed):
-        return str(error)
-    return BROKEN if greeted else REFUSED
+    return str(error) if isinstance(error, Closed) else failure_reason(error, greeted)

@@ -18,10 +18,11 @@ import msgspec
 from pamqp.commands import Basic, Queue
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.request_guard import RequestGuard
+from raftstorm.harness.system import Answer, Definite
 from raftstorm.harness.systems.rabbitmq import errors
 from raftstorm.harness.systems.rabbitmq.connection import RabbitConnection, dial
-from raftstorm.harness.world import Disconnected, Unreachable, World
+from raftstorm.harness.world import World
 
 T = TypeVar("T")
 
@@ -41,8 +42,7 @@ class RabbitSession:
         self._connection: RabbitConnection | None = None
         self._declared: set[str] = set()
         """The queues that this connection knows to be there."""
-        self._sent = False
-        """Whether an element was sent that may get into a queue."""
+        self._guard = RequestGuard(world, self.close, self._reason)
 
     async def enqueue(self, key: str, element: Any) -> Answer:
         await self._call(self._enqueue(key, element))
@@ -61,24 +61,14 @@ class RabbitSession:
             connection.close()
 
     async def _call(self, work: Coroutine[Any, Any, T]) -> T:
-        """Within its time limit. Raises Definite, Indefinite."""
-        self._sent = False
-        try:
-            async with self._world.timeout(self._timeout_s):
-                return await work
-        except Definite:
-            raise
-        except (TimeoutError, Unreachable, Disconnected) as error:
-            greeted = self._connection is not None
-            self.close()
-            raise (Indefinite if self._sent else Definite)(errors.reason(error, greeted=greeted)) from None
-        except BaseException:
-            self.close()
-            raise
+        return await self._guard.run(work, self._timeout_s)
+
+    def _reason(self, error: Exception, sent: bool) -> str:
+        return errors.reason(error, greeted=self._connection is not None)
 
     async def _enqueue(self, key: str, element: Any) -> None:
         connection = await self._with_queue(key)
-        self._sent = True
+        self._guard.sent = True
         await _put(connection, key, element)
 
     async def _dequeue(self, key: str) -> Any:

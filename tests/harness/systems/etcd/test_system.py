@@ -16,7 +16,7 @@ from raftstorm.harness.system import Held, Status
 from raftstorm.harness.systems.etcd import SYSTEM
 from raftstorm.harness.systems.etcd.system import configuration
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.harness.systems.etcd.fake import SILENCE, Error, FakeEtcd, node
+from tests.harness.systems.etcd.fake import SILENCE, Error, FakeEtcd, done, kvs, node, pair
 
 
 class FakeControl:
@@ -73,7 +73,10 @@ def test_installing_and_starting() -> None:
 
 @pytest.mark.parametrize(
     ("options", "sentence"),
-    [({"source": "/tmp"}, "--system etcd takes none"), ({"bug": "lies"}, "no bug of etcd named 'lies'")],
+    [
+        ({"source": "/tmp"}, "--system etcd does not support --node-source"),
+        ({"bug": "lies"}, "no bug of etcd named 'lies'"),
+    ],
 )
 def test_options_that_etcd_does_not_have(options: dict[str, Any], sentence: str) -> None:
     with pytest.raises(BadInput, match=sentence):
@@ -139,5 +142,18 @@ def test_faults_that_need_the_clock_or_break_the_disk_are_not_for_etcd() -> None
 def test_what_a_member_holds_is_told_when_it_has_settled(indexes: list[Any], state: Any) -> None:
     before, after = ({"raftAppliedIndex": one} if isinstance(one, str) else one for one in indexes)
     world = VirtualWorld()
-    FakeEtcd(world, [before, {"header": {"revision": "40"}, "hash": 1234}, after])
+    etcd = FakeEtcd(world, [before, {"header": {"revision": "40"}, "hash": 1234}, after], {"etcdserver": "3.5.10"})
     assert world.run(SYSTEM.state(world, node(), timeout_s=1.0)) == state
+    assert etcd.requests[1].path == "/v3/maintenance/hashkv"
+
+
+@pytest.mark.parametrize("version", ["3.4.23", "3.5.9"])
+def test_without_hashkv_the_members_own_keys_are_hashed(version: str) -> None:
+    def state(value: str) -> Any:
+        world, index = VirtualWorld(), {"raftAppliedIndex": "71"}
+        etcd = FakeEtcd(world, [index, done(40, **kvs(pair("k", value))), index], {"etcdserver": version})
+        result = world.run(SYSTEM.state(world, node(), timeout_s=1.0))
+        assert (etcd.requests[1].path, etcd.requests[1].body["serializable"]) == ("/v3/kv/range", True)
+        return result
+
+    assert state("1") == state("1") != state("2")

@@ -4,11 +4,12 @@ told."""
 from __future__ import annotations
 
 import json
+import struct
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from raftstorm.harness.node import Node
+from raftstorm.harness.node import Finished, Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.nats.session import NatsSession
 from raftstorm.harness.world import Connection, Disconnected
@@ -98,8 +99,28 @@ def _message(inbox: bytes, reply: Any) -> bytes:
 Call = Callable[[NatsSession], Coroutine[Any, Any, Answer]]
 
 
-def node() -> Node:
-    return Node(name="n1", host=HOST, port=PORT, peer_address="10.0.0.1:7000", control=None)  # type: ignore[arg-type]
+def record(sequence: int, payload: bytes, headers: bytes = b"") -> bytes:
+    """Encode a message on the subject log.s as NATS stores it in a block file."""
+    body = b"log.s" + (struct.pack("<I", len(headers)) + headers if headers else b"") + payload + bytes(8)
+    return struct.pack("<IQqH", 22 + len(body) | bool(headers) << 31, sequence, 0, 5) + body
+
+
+class FakeControl(NamedTuple):
+    block: bytes
+    version: str
+
+    async def run(self, command: str, **options: Any) -> Finished:
+        return Finished(0, f"nats-server: v{self.version}" if "--version" in command else "1.blk 1.idx", "")
+
+    async def read_file(self, path: str) -> bytes:
+        return self.block
+
+    async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
+        pass
+
+
+def node(block: bytes = b"", version: str = "2.15.1") -> Node:
+    return Node(name="n1", host=HOST, port=PORT, peer_address="10.0.0.1:7000", control=FakeControl(block, version))
 
 
 def ask(world: VirtualWorld, *calls: Call) -> list[Any]:

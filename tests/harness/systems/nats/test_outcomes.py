@@ -125,3 +125,11 @@ def test_a_compare_and_set_depends_on_what_was_read(answers: list[Any], outcome:
     assert ask(world, CAS) == [outcome]
     if len(nats.requests) == 2:
         assert "Nats-Expected-Last-Subject-Sequence: 4\r\n" in nats.requests[1].headers
+
+
+@pytest.mark.parametrize("status", [408, 429, 500])
+def test_a_failed_direct_get_is_not_an_empty_result(status: int) -> None:
+    world, error = VirtualWorld(), Reply({}, status=f"{status} Error")
+    FakeNats(world, [error, [direct(3, 1, 1), error]])
+    outcomes = ask(world, lambda nats: nats.read("k", mode="stale"), lambda nats: nats.published("s", mode="stale"))
+    assert outcomes == [(Definite, f"direct-get-status-{status}")] * 2

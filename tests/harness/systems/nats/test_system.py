@@ -7,17 +7,20 @@ import platform
 from pathlib import Path
 from shutil import which
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.driver.final_states import compare_states, keep_first_conflict
 from raftstorm.harness.system import Held, Status
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
+from raftstorm.harness.systems.nats.message_store import parse_blocks
 from raftstorm.harness.systems.nats.system import configuration
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.harness.systems.nats.fake import SILENCE, FakeNats, Reply, node
+from tests.harness.systems.nats.fake import SILENCE, FakeNats, Reply, node, record
 from tests.harness.whole_runs import run
 
 NODES = [Node(f"n{n}", "127.0.0.1", 32000 + n, f"10.0.0.{n}:7000", None) for n in (1, 2, 3)]  # type: ignore[arg-type]
@@ -46,8 +49,8 @@ STREAM = {"name": "raftstorm", "state": {"messages": 9, "first_seq": 1, "last_se
 GROUP = {"state": "FOLLOWER", "id": "a", "leader": "b", "term": 4, "committed": 12, "applied": 11}
 PEERS = {"peers": {"b": {"name": "n2"}, "c": {"name": "n3"}}}
 OLD = {**STREAM, "cluster": {"leader": "n1"}}
-OLD_HELD = {"the stream": Held(9, {"messages": 9, "first": 1, "last": 9})}
-HELD = {"the stream": Held(11, {"messages": 9, "first": 1, "last": 9})}
+OLD_HELD = {"the stream": Held(9, {"messages": 9, "first": 1, "last": 9, "hash": ANY})}
+HELD = {"the stream": Held(11, {"messages": 9, "first": 1, "last": 9, "hash": ANY})}
 
 
 def servers(*streams: dict[str, Any]) -> dict[str, Any]:
@@ -99,3 +102,35 @@ def test_nats_installed_here(tmp_path: Path) -> None:
     verdict = json.loads(out.splitlines()[-1])
     assert verdict["operations"]["ok"] > 50
     assert [checker["checker"] for checker in verdict["checkers"]][:2] == ["stream: exactly-once", "stream: one-order"]
+    states = json.loads((tmp_path / verdict["run"] / "run.json").read_text())["states"]
+    assert states["n1"]["the stream"]["content"]["hash"] != replica("")["the stream"].content["hash"]
+
+
+def replica(payloads: str) -> Any:
+    """Return the state of a 2.9 server that stores one message per character."""
+    world, count = VirtualWorld(), len(payloads)
+    stream = {**OLD, "state": {"messages": count, "first_seq": 1, "last_seq": count}}
+    FakeNats(world, [servers(stream), Reply({}, status="503")])
+    block = b"".join(record(sequence, payload.encode()) for sequence, payload in enumerate(payloads, 1))
+    return world.run(SYSTEM.state(world, node(block), timeout_s=1.0))
+
+
+@pytest.mark.parametrize(
+    ("other", "verdict"), [("123", "valid"), ("193", "invalid"), ("19", "invalid"), ("12", "unknown")]
+)
+def test_replicas_are_compared_by_content_even_if_their_lengths_differ(other: str, verdict: str) -> None:
+    result = compare_states(keep_first_conflict({"n1": replica("123"), "n2": replica(other)}))
+    assert result.verdict == verdict
+    if verdict == "invalid":
+        assert "message 2 of the stream: n1 has 'log.s 2', n2 has 'log.s 9'" in result.anomalies[0].text
+
+
+def test_block_files_with_headers_tombstones_and_a_torn_record() -> None:
+    blocks = [record(1, b"a", b"NATS/1.0") + record(2, b"b"), record(2 | 1 << 62, b"") + record(3, b"c")[:-1]]
+    assert parse_blocks(blocks) == {1: "log.s a"}
+
+
+def test_nats_synced_refuses_an_old_server_before_starting_it() -> None:
+    VirtualWorld().run(SYNCED.install([node(version="2.10.0")], {}))
+    with pytest.raises(BadInput, match=r"needs nats-server 2\.10 or later .* n1 has 2\.9\.10: .* --server"):
+        VirtualWorld().run(SYNCED.install([node(version="2.9.10")], {}))
