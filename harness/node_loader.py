@@ -27,7 +27,8 @@ from raftstorm.old_names import same_module
 NODE: Final = "raftstorm.node_image"
 DEPLOYED_NAME: Final = "node_image"
 SIMULATOR: Final = "raftstorm.harness.simulation"
-ROOTS: Final = (NODE, DEPLOYED_NAME, SIMULATOR)
+LIVE_SIMULATOR: Final = "raftstorm.harness.live.virtual"
+ROOTS: Final = (NODE, DEPLOYED_NAME, SIMULATOR, LIVE_SIMULATOR)
 
 
 @contextmanager
@@ -143,9 +144,9 @@ def _unload_modules() -> dict[str, ModuleType]:
 
 def _rebind_packages() -> None:
     """Updates the parent packages' attributes to match `sys.modules`."""
-    for name in (NODE, SIMULATOR):
+    for name in (NODE, SIMULATOR, LIVE_SIMULATOR):
         package, _, module = name.rpartition(".")
         if name in sys.modules:
             setattr(sys.modules[package], module, sys.modules[name])
-        else:
+        elif package in sys.modules:
             vars(sys.modules[package]).pop(module, None)

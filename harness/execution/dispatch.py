@@ -8,6 +8,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -52,8 +53,11 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
 
 def create_run(plan: Plan, number: int = 0) -> tuple[Plan, RunFolder]:
     """Picks the seed and creates the directory for run `number` of a series, counted from 0. Raises StoreError."""
-    experiment = _with_seed(plan.experiment, number)
-    return replace(plan, experiment=experiment), create(Path(experiment.results), _name(experiment, number))
+    experiment = _with_seed(plan.experiment, 0 if plan.same_seed else number)
+    root, name = Path(experiment.results), _name(experiment, number)
+    if experiment.name is None and (root / name).exists():  # a replay can reuse a seed within one second
+        name = next(f"{name}-{suffix}" for suffix in count(2) if not (root / f"{name}-{suffix}").exists())
+    return replace(plan, experiment=experiment), create(root, name)
 
 
 def with_seed_and_name(experiment: Experiment) -> Experiment:
@@ -75,7 +79,7 @@ def _name(experiment: Experiment, number: int) -> str:
 
 def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> tuple[dict[str, Any], bool]:
     """Records and checks one run. Returns its verdict and whether the user interrupted it."""
-    if plan.experiment.cluster == "sim" and not plan.experiment.steered:
+    if plan.experiment.cluster == "sim" and (not plan.experiment.steered or plan.commands is not None):
         with node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
     with Door(folder.path) as control:
@@ -123,6 +127,8 @@ def _simulate_and_check(
 def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> bool:
     from raftstorm.harness.simulation.record import record  # must follow use_node_source
 
+    interruptions = () if plan.experiment.steered else plan.commands or ()  # Ctrl-C is its only possible command
+    length_s = min(plan.experiment.time_limit, plan.commands[-1].at_ns / 1e9 if plan.commands else float("inf"))
     progress.begin("simulating")
     display.refresh()
     refreshed_s = time.monotonic()
@@ -132,11 +138,16 @@ def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Displa
             nonlocal refreshed_s
             if time.monotonic() - refreshed_s >= REFRESH_S:
                 refreshed_s = time.monotonic()
-                progress.note(_describe_progress(phase, now_ns / 1e9, plan.experiment.time_limit))
+                progress.note(_describe_progress(phase, now_ns / 1e9, length_s))
                 display.refresh()
-            return stopping()
+            return stopping() or any(now_ns >= stop.at_ns for stop in interruptions)
 
-        record(plan, folder, tick=tick)
+        if plan.experiment.steered:
+            from raftstorm.harness.live.virtual.playback import play_back
+
+            play_back(plan, folder, tick)
+        else:
+            record(plan, folder, tick=tick)
         return stopping()
 
 

@@ -1,9 +1,7 @@
-"""What happened in a run, as a script: the faults that took effect, with what they hit, and the operations.
+"""Extracts a script from a recorded history: the faults that took effect, and optionally the operations.
 
-A fault is replayed from the completion of its begin, when it was proven to hold, to the invocation of its end. One that
-waits for a number of effects is replayed from the invocation of its begin, since it will wait again. Faults that never
-took effect are left out. A fault that was never ended, or only by the final healing, lasts to the end of the main
-phase.
+By default a fault lasts from when it was verified until its end was requested, or until the main phase ends. A fault
+that waits for a trigger starts when it was requested, since it will wait again.
 """
 
 from __future__ import annotations
@@ -23,7 +21,7 @@ from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.script.timeline import Script, ScriptedFault, TimedCommand
 
 Roles = Callable[[int], Mapping[str, str]]
-"""Each node's role at a time (ns), in the words of a schedule (nemesis/exact.py). Empty if nobody led."""
+"""Maps a run time in nanoseconds to each node's role ("leader", "follower-1", ...). Empty if there was no leader."""
 
 
 def script_from_history(
@@ -33,57 +31,65 @@ def script_from_history(
     ends_ns: int,
     operations: bool = False,
     roles: Roles = lambda time_ns: {},
+    by_role: Callable[[str], bool] = lambda fault: True,
+    requests: Mapping[str, Mapping[str, Any] | None] | None = None,
+    start_at_request: bool = False,
 ) -> Script:
-    """`begins_ns`, `ends_ns`: of the main phase; later operations (final reads) are left out. `roles`: faults hit the
-    nodes with the same roles, not the same nodes. Raises BadInput for a kind of fault that is not installed, or a begin
-    that does not say what it hit."""
-    faults = sorted(_faults(history, begins_ns, ends_ns, roles), key=lambda fault: fault.at_s)
-    played = tuple(_operations(history, begins_ns, ends_ns)) if operations else ()
-    return Script(tuple(faults), played, tuple(_said(history, begins_ns, ends_ns)))
+    """Extracts the main phase, `begins_ns` to `ends_ns`. Raises BadInput for a fault that cannot be replayed.
+
+    A fault whose id has details in `requests` keeps them, with nodes and roles as the user wrote them. In other faults
+    that `by_role` selects, `roles` replace the node names. `start_at_request` starts every fault when it was requested,
+    which suits real nodes, where applying it will take about as long again.
+    """
+    requested_ns, ended_ns = _request_times(history, "begin"), _request_times(history, "end")
+    faults = []
+    for event in history.nemesis:
+        if event.fault is None or event.type is not EventType.OK or _action(event) != "begin":
+            continue
+        if begins_ns <= event.time < ends_ns:
+            fault = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
+            start_ns = requested_ns.get(event.fault, event.time)
+            exact = (requests or {}).get(fault) or _details(event, roles(start_ns) if by_role(fault) else {})
+            at_ns = max(start_ns, begins_ns) if start_at_request or WAITING & exact.keys() else event.time
+            until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), event.time + 1)
+            at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
+            note = f"{event.fault} {event.value.get('variant', '')}".strip()
+            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=note))
+    return Script(
+        tuple(sorted(faults, key=lambda fault: fault.at_s)),
+        tuple(_operations(history, begins_ns, ends_ns)) if operations else (),
+        tuple(_timed_commands(history, begins_ns, ends_ns)),
+    )
 
 
-def _said(history: History, begins_ns: int, ends_ns: int) -> Iterator[TimedCommand]:
+def _timed_commands(history: History, begins_ns: int, ends_ns: int) -> Iterator[TimedCommand]:
     for event in history.nemesis:
         if event.f in (LOAD, NOTE) and event.fault is None and begins_ns <= event.time < ends_ns:
             command = Load(event.value["per_second"]) if event.f == LOAD else Note(event.value["text"])
             yield TimedCommand((event.time - begins_ns) / NS, command)
 
 
-def _faults(history: History, begins_ns: int, ends_ns: int, roles: Roles) -> Iterator[ScriptedFault]:
-    asked = {
-        str(event.fault): event.time
-        for event in history.nemesis
-        if event.fault is not None and event.type is EventType.INVOKE and _action(event) == "begin"
-    }
-    ended = {
-        str(event.fault): event.time
+def _request_times(history: History, action: str) -> dict[str, int]:
+    """Returns when this action was first requested for each fault."""
+    return {
+        event.fault: event.time
         for event in reversed(history.nemesis)
-        if event.fault is not None and event.type is EventType.INVOKE and _action(event) == "end"
+        if event.fault is not None and event.type is EventType.INVOKE and _action(event) == action
     }
-    for event in history.nemesis:
-        begun = event.fault is not None and event.type is EventType.OK and _action(event) == "begin"
-        if begun and begins_ns <= event.time < ends_ns:
-            until_ns = min(ended.get(str(event.fault), ends_ns), ends_ns)
-            times = asked.get(str(event.fault), event.time), event.time, max(until_ns, event.time + 1)
-            names = roles(asked.get(str(event.fault), event.time))
-            yield _fault(event, names, *(max(time - begins_ns, 0) for time in times))
 
 
-def _fault(event: Event, names: Mapping[str, str], asked_ns: int, held_ns: int, until_ns: int) -> ScriptedFault:
+def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
     kind: FaultKind = plugins.load("fault", event.f)
     try:
-        exact = {name: _in_roles(value, names) for name, value in kind.details_of(event.value).items()}
+        return {name: _substitute_roles(value, names) for name, value in kind.details_of(event.value).items()}
     except (KeyError, TypeError, ValueError) as error:
         raise BadInput(f"Event {event.index} does not say what the {event.f} hit: it cannot be replayed.") from error
-    note = f"{event.fault} {event.value.get('variant', '')}".strip()
-    at_ns = asked_ns if WAITING & exact.keys() else held_ns
-    return ScriptedFault(at_ns / NS, until_ns / NS, event.f, exact=exact, note=note)
 
 
-def _in_roles(value: Any, names: Mapping[str, str]) -> Any:
-    """A detail with roles in place of nodes."""
+def _substitute_roles(value: Any, names: Mapping[str, str]) -> Any:
+    """Replaces node names with roles in one detail of a fault."""
     if isinstance(value, list | tuple):
-        return [_in_roles(part, names) for part in value]
+        return [_substitute_roles(part, names) for part in value]
     return names.get(value, value) if isinstance(value, str) else value
 
 

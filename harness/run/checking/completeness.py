@@ -78,6 +78,8 @@ class RunMetadata(msgspec.Struct):
     simulation: SimulationMetadata | None = None
     states: dict[str, dict[str, Held] | None] | None = None
     """Each node's final state, if the system reports it."""
+    manual_faults: dict[str, dict[str, Any] | None] = {}
+    """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
 
     def phase(self, name: str) -> Phase | None:
         """The last phase of that name, if it has ended."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
@@ -24,6 +24,14 @@ if TYPE_CHECKING:
     from raftstorm.harness.cluster.hosts.inventory import Inventory
 
 
+class RecordedCommand(msgspec.Struct, frozen=True, rename={"words": "do"}):
+    """An interactive command of a simulated run, issued at virtual time `at_ns` after `event` simulator events."""
+
+    event: int
+    at_ns: int
+    words: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+
+
 @dataclass(frozen=True)
 class Plan:
     """Everything needed to execute a run.
@@ -40,6 +48,10 @@ class Plan:
     server: bytes | None = field(default=None, repr=False)
     occasions: Sequence[Occasion] = ()
     """Extra combinations of simultaneous faults for this run."""
+    commands: Sequence[RecordedCommand] | None = None
+    """The commands that stand in for the user when a simulated run is replayed."""
+    same_seed: bool = False
+    """Whether all runs of a series use one seed, instead of consecutive ones."""
 
     @property
     def node_names(self) -> list[str]:

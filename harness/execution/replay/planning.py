@@ -1,0 +1,169 @@
+"""Builds the plan that repeats a recorded run.
+
+A simulated run is determined by its options, seed, schedule and interactive commands. A real run is not, so the faults
+in its history become a schedule. So do those of a simulated run that is replayed on real nodes.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from dataclasses import replace
+from math import ceil
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.execution.replay.timeline import main_phase, roles_in
+from raftstorm.harness.generator.base import NS
+from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.run.checking.completeness import RunMetadata, parse_metadata
+from raftstorm.harness.run.checking.stored_run import stored_experiment
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
+from raftstorm.harness.run.config.selection import NONE
+from raftstorm.harness.run.config.validation import MAX_SECONDS
+from raftstorm.harness.script import Bounds, Script, read_script, script_from_history, write_script
+from raftstorm.results.replay_command import NOT_REPLAYED, explicit_options
+from raftstorm.results.store import RunFolder, write_atomically
+
+SCHEDULE: Final = "schedule.toml"
+_BACKEND_OPTIONS: Final = frozenset({"inventory", "image", "tcpdump"})
+"""Options that are not inherited by a replay on another backend."""
+_SIMULATOR_OPTIONS: Final = frozenset({"steered", "swarm", "fork"})
+_RANDOM_FAULT_OPTIONS: Final = frozenset({"nemesis-interval", "schedule-shape"})
+_STOP: Final = ("stop",)
+
+
+class _SimulationRecord(msgspec.Struct):
+    """The fields of `simulation` in run.json that determine the run."""
+
+    options: dict[str, Any] = msgspec.field(name="asked")
+    commands: tuple[RecordedCommand, ...] = msgspec.field(name="by_hand", default=())
+    killed_at_ns: int | None = msgspec.field(name="stood_ns", default=None)
+
+
+def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> tuple[Plan, str]:
+    """Like `prepare_plan`, with the recorded options as defaults. Raises BadInput, CannotRun or StoreError."""
+    run = folder.run()
+    metadata, experiment = parse_metadata(run), stored_experiment(run)
+    if not metadata.options:
+        raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
+    commands = None
+    if experiment.cluster == overrides.get("cluster", "sim") == "sim":
+        simulation = _simulation_record(folder, run)
+        experiment = stored_experiment(run | {"options": simulation.options})  # before the swarm's random choices
+        options = _inherited_options(experiment, overrides)
+        script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
+        commands = _commands(simulation, metadata, experiment.steered)
+        if "time-limit" in overrides:
+            commands = tuple(command for command in commands if command.words != _STOP)
+    else:
+        inherited = _inherited_options(experiment, overrides)
+        options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
+        script, options["time-limit"] = _recorded_timeline(folder, run, experiment, metadata)
+    # "none" removes a recorded option, as in `--bug none`.
+    removable = {"bug", *explicit_options(msgspec.to_builtins(experiment))}
+    options = {
+        name: value for name, value in {**options, **overrides}.items() if value != NONE or name not in removable
+    }
+    if script is not None and not overrides.keys() & {"nemesis", "schedule"}:
+        if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
+            raise BadInput(f"--{unused[0]} does not apply to recorded faults: add --nemesis for random ones.")
+        options |= _schedule_options(_truncate(script, options["time-limit"]), scratch)
+    return _prepare(options, overrides, commands)
+
+
+def _prepare(
+    options: Mapping[str, Any], overrides: Mapping[str, Any], commands: tuple[RecordedCommand, ...] | None
+) -> tuple[Plan, str]:
+    steered = options.get("steered", False)  # validated without it, since a replayed session does allow --runs
+    plan, notice = prepare_plan({**options, "steered": False})
+    schedule = overrides.get("schedule", plan.experiment.schedule and SCHEDULE)
+    experiment = msgspec.structs.replace(plan.experiment, steered=steered, schedule=schedule)
+    return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
+
+
+def _inherited_options(experiment: Experiment, overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the recorded options. Raises BadInput if one names code or hosts and the user has not overridden it."""
+    same_backend = overrides.get("cluster", experiment.cluster) == experiment.cluster
+    dropped = NOT_REPLAYED if same_backend else NOT_REPLAYED | _BACKEND_OPTIONS
+    options = {name: value for name, value in msgspec.to_builtins(experiment).items() if name not in dropped}
+    missing = {name: value for name, value in explicit_options(options).items() if name not in overrides}
+    if missing:
+        flags = " ".join(f"--{name} {shlex.quote(value)}" for name, value in missing.items())
+        raise BadInput(
+            f"A replay only uses code and hosts that you name, and this run was recorded with {flags}: "
+            "add that to the command, or point it at your own copy."
+        )
+    return options
+
+
+def _simulation_record(folder: RunFolder, run: Mapping[str, Any]) -> _SimulationRecord:
+    try:
+        return msgspec.convert(run.get("simulation"), _SimulationRecord)
+    except msgspec.ValidationError as error:
+        raise BadInput(f"{folder.name} cannot be replayed: `simulation` in run.json is invalid ({error}).") from error
+
+
+def _commands(simulation: _SimulationRecord, metadata: RunMetadata, steered: bool) -> tuple[RecordedCommand, ...]:
+    """Returns what the user did during a simulated run, including how they ended it."""
+    if not steered:
+        main = metadata.phase("main")
+        if metadata.interrupted is None or main is None:
+            return ()
+        earliest_s = metadata.interrupted.seconds - 0.0005  # it was rounded to milliseconds
+        return (RecordedCommand(0, main.begin + round(earliest_s * NS), _STOP),)
+    if any(command.words == _STOP for command in simulation.commands):
+        return simulation.commands
+    # The session was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
+    end_ns = simulation.killed_at_ns or round((metadata.run_seconds or 0) * NS)
+    return (*simulation.commands, RecordedCommand(0, end_ns + NS, _STOP))
+
+
+def _stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
+    nodes = [node.name for node in metadata.nodes] or node_names(experiment)
+    return read_script(str(folder.path / SCHEDULE), Bounds(tuple(nodes), MAX_SECONDS))
+
+
+def _recorded_timeline(
+    folder: RunFolder, run: Mapping[str, Any], experiment: Experiment, metadata: RunMetadata
+) -> tuple[Script, float]:
+    """Returns the faults to replay and the length of the main phase in seconds."""
+    history = folder.history()
+    begins_ns, ends_ns = main_phase(run, history, experiment.time_limit)
+    if metadata.phase("main") is None:  # the run was killed
+        ends_ns = min(ends_ns, (history.events[-1].time if history.events else 0) + NS)
+    length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
+    stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
+    if experiment.schedule is not None and not experiment.steered and not metadata.manual_faults:
+        return stored, length_s
+    scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Begin)]
+    script = script_from_history(
+        history,
+        begins_ns=begins_ns,
+        ends_ns=ends_ns,
+        roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes]),
+        requests={**{begin.fault: begin.exact for begin in scripted}, **metadata.manual_faults},
+        start_at_request=True,
+    )
+    return replace(script, operations=stored.operations), length_s
+
+
+def _truncate(script: Script, length_s: float) -> Script:
+    return Script(
+        tuple(replace(each, until_s=min(each.until_s, length_s)) for each in script.faults if each.at_s < length_s),
+        tuple(each for each in script.operations if each.time < length_s * NS),
+        tuple(each for each in script.timed_commands if each.at_s < length_s),
+    )
+
+
+def _schedule_options(script: Script, scratch: Path) -> dict[str, Any]:
+    """Passes the script through a file, so that it is validated against the overrides like any other schedule."""
+    if script == Script():
+        return {"nemesis": NONE}
+    write_atomically(scratch / SCHEDULE, write_script(script).encode())
+    return {"schedule": str(scratch / SCHEDULE)}
