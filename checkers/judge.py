@@ -6,6 +6,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from raftstorm.checkers.checker import Budget, Checker, OutOfTime, Recording
+from raftstorm.checkers.tracebacks import describe_exception
 from raftstorm.checkers.verdict import Result, Verdict
 
 
@@ -31,7 +32,8 @@ def judge_one(
     except MemoryError:
         result = _unknown(checker, "it ran out of memory before it could decide")
     except Exception as error:
-        result = _unknown(checker, f"the checker itself failed: {type(error).__name__}: {error}")
+        package = type(checker).__module__.partition(".")[0]
+        result = _unknown(checker, f"the checker itself failed: {describe_exception(error, [package])}")
         result.details["traceback"] = traceback.format_exc()
     result.seconds = round(clock() - began, 4)
     return result

@@ -24,6 +24,10 @@ class CannotRun(RaftstormError):
     pass
 
 
+class PluginError(CannotRun):
+    """A plug-in raised an unexpected exception."""
+
+
 class ControlError(CannotRun):
     pass
 

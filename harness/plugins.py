@@ -75,7 +75,7 @@ def register_system(system: Any) -> str:
         return str(system)
     location = system_loader.locate(system)
     _systems[location] = system_loader.to_system(system, repr(system))
-    _remember(system.__module__)
+    _remember(getattr(system, "__module__", "raftstorm"))
     return location
 
 

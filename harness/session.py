@@ -176,12 +176,32 @@ _WORDS: Final[dict[type, str]] = {
     Watches: "watches",
     Retries: "commands that can be sent again",
 }
+_BASIC_WORKLOADS: Final[dict[type, str]] = {
+    Registers: "register",
+    Sets: "set",
+    Counters: "counter",
+    Queues: "queue",
+    Streams: "stream",
+    Locks: "lock",
+    Ids: "unique-ids",
+    Transactions: "rw-register",
+    Claims: "claims",
+}
 
 
 def offers(system: System, capability: type) -> bool:
     """Whether the system's sessions have all methods of a protocol, according to the annotated class of `connect`."""
     session = getattr(system, "session_class", None) or get_type_hints(type(system).connect).get("return", KeyValue)
     return isinstance(session, type) and issubclass(session, capability)
+
+
+def supported_workloads(system: System, read_mode: str | None = None, *, every_type: bool = False) -> list[str]:
+    """Choose default workloads: the register ones if possible, otherwise (or with `every_type`) one per data type."""
+    names = [name for protocol, name in _BASIC_WORKLOADS.items() if offers(system, protocol)]
+    if "register" not in names:
+        return names
+    follower_reads = ["follower-reads"] if (read_mode or "sequential") in system.read_modes else []
+    return ["register", *follower_reads, *(names[1:] if every_type else [])]
 
 
 def lacking(system: System) -> Mapping[str, str]:

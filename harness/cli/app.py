@@ -153,6 +153,10 @@ def _hold_every_character() -> None:
 def _unforeseen(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
         return "there is no space left where the output goes."
+    from raftstorm.harness import plugins
+
+    if plugins.raised_by_plugin(error):
+        return f"a plug-in raised {plugins.describe(error)}; --debug shows the traceback."
     return f"this is a bug in raftstorm: {type(error).__name__}: {error} (--debug shows where)."
 
 

@@ -24,6 +24,7 @@ import msgspec
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.errors import HealFailed, RaftstormError
+from raftstorm.harness.execution.client_log import capture_client_log
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.attendance import until_deserted
@@ -33,6 +34,7 @@ from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.some_variants import possible
 from raftstorm.harness.node import Node
 from raftstorm.harness.run.checking.completeness import HISTORY, file_sizes
+from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.backends import limited_variants
 from raftstorm.harness.run.config.clock_drift import verify_drift
 from raftstorm.harness.run.config.limitations import find_limitations
@@ -97,10 +99,11 @@ class Runner:
         self._save_run(created=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}", **self._metadata())
         refresher = asyncio.ensure_future(self._refresh())
         try:
-            with self._harness_log():
+            with self._harness_log(), capture_client_log(self._folder.path):
                 await self._record()
         except BaseException as error:
-            self._save_run(trouble=str(error) or type(error).__name__)
+            message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
+            self._save_run(trouble=message or type(error).__name__)
             raise
         finally:
             refresher.cancel()
@@ -111,6 +114,7 @@ class Runner:
             "name": self._folder.name,
             "version": version("raftstorm"),
             "tested": msgspec.to_builtins(identify_system(self._experiment)),
+            "system": record_system(self._system),
             "seed": self._seed,
             "command": shlex.join(["raftstorm", *sys.argv[1:]]),
             "options": self._experiment.stored_options(),
@@ -233,10 +237,9 @@ class Runner:
             log.error("%s", error)
             self._record_error(str(error))
         except Exception as error:
-            log.exception("internal error")
-            self._record_error(
-                f"Internal error in raftstorm: {type(error).__name__}: {error}; harness.log shows where."
-            )
+            culprit = "Error in a plug-in" if plugins.raised_by_plugin(error) else "Internal error in raftstorm"
+            log.exception(culprit)
+            self._record_error(f"{culprit}: {plugins.describe(error)}; harness.log has the traceback.")
         finally:
             for task in background:
                 task.cancel()
@@ -294,4 +297,4 @@ def _node_metadata(node: Node) -> dict[str, Any]:
 
 def _describe_leader(monitor: Monitor) -> str:
     leader = monitor.leader()
-    return "none seen" if leader is None else f"{leader.id} in term {leader.term}"
+    return "none seen" if leader is None else f"{leader.id} in term {leader.term}".removesuffix(" in term 0")

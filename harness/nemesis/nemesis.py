@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import cached_property
+from random import Random
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
@@ -29,7 +31,7 @@ from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecyc
 from raftstorm.harness.nemesis.log import Entry, EventSink
 from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
-from raftstorm.harness.system import Status
+from raftstorm.harness.system import READY, Status
 from raftstorm.harness.world import Task, World
 from raftstorm.harness.world.gather import gather, given_up
 
@@ -75,13 +77,22 @@ class Nemesis:
         """The cluster as faults see it when they are planned. A leader that is down or paused does not count."""
         statuses = self._statuses()
         busy = frozenset(name for lifecycle in self._lifecycles.values() for name in lifecycle.held)
-        leader = leader_of(statuses)
+        leader = leader_of(statuses) or self._random_ready_node(statuses, busy)
         membership = self._capabilities.membership
         leavers_end = membership is not None and membership.leavers_end
         if leader not in (None, self._leader):
             self._deposed, self._leader = self._leader, leader
         view = View(tuple(statuses), None if leader in busy else leader, busy, leavers_end, deposed=self._deposed)
         return replace(view, spared=self._quorum_recovery.needed(view, self._world.now()))
+
+    def _random_ready_node(self, statuses: Mapping[str, Status | None], busy: frozenset[str]) -> str | None:
+        """Chooses a stand-in for the leader of a system that does not report one."""
+        ready = [name for name, status in statuses.items() if status and status.role == READY and name not in busy]
+        return self._stand_in_rng.choice(ready) if ready else None
+
+    @cached_property
+    def _stand_in_rng(self) -> Random:
+        return self._world.random("leader-stand-in")
 
     async def run(self, commands: Commands) -> None:
         """Runs until `Stop`. A command that makes no sense is recorded, and does not end the nemesis."""

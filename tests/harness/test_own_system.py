@@ -119,15 +119,15 @@ class Buggy(Own):
         return {"forgets": Bug(name="forgets", description="It forgets.")}
 
 
-def test_five_members_are_to_be_written() -> None:
+def test_only_three_methods_are_required() -> None:
     assert Own.__abstractmethods__ == frozenset()
-    assert BaseSystem.__abstractmethods__ == {"install", "start", "connect", "status"}
+    assert BaseSystem.__abstractmethods__ == {"install", "start", "connect"}
 
 
 @pytest.mark.parametrize(
     ("system", "options", "sentence"),
     [
-        (Own(), {"source": "folder"}, "--system own takes none"),
+        (Own(), {"source": "folder"}, "--system own does not support --node-source"),
         (Own(), {"bug": "forgets"}, "There is no bug of own named 'forgets': there are: none."),
         (Buggy(), {"bug": "forget"}, "did you mean 'forgets'?"),
         (Buggy(), {"bug": "forgets", "source": None}, None),

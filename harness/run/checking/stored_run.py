@@ -25,6 +25,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import Budgets, budgets
 from raftstorm.harness.run.checking.completeness import HISTORY, RunMetadata, check_completeness, parse_metadata
+from raftstorm.harness.run.checking.recorded_system import with_recorded_system
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
@@ -125,7 +126,7 @@ def stored_experiment(run: Mapping[str, Any]) -> Experiment:
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")
     try:
-        return msgspec.convert(options, Experiment)
+        return with_recorded_system(msgspec.convert(options, Experiment), run)
     except msgspec.ValidationError as error:
         raise BadInput(f"run.json was written by {writer}, and its options are not valid: {plainly(error)}.") from error
 

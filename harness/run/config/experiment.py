@@ -166,6 +166,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             ops_per_key=self.ops_per_key,
             call_timeout_s=self.call_timeout,
             at_least_once=traits(plugins.load("system", self.system)).at_least_once,
+            omitted_operations=traits(plugins.load("system", self.system)).omitted_operations,
             lease_share=self.lease_share,
         )
 

@@ -24,7 +24,14 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS, Experiment
 from raftstorm.harness.run.config.limitations import find_limitations
 from raftstorm.harness.run.config.plan import Plan, create_plan, node_names
-from raftstorm.harness.run.config.selection import ALL, USUAL, default_workloads, resolve_faults, resolve_workloads
+from raftstorm.harness.run.config.selection import (
+    ALL,
+    USUAL,
+    default_read_mode,
+    default_workloads,
+    resolve_faults,
+    resolve_workloads,
+)
 from raftstorm.harness.run.config.server_binary import read_program
 from raftstorm.harness.run.config.validation import check, check_faults
 from raftstorm.harness.script import Bounds, Script, read_script
@@ -63,8 +70,11 @@ def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
 def read_plan(*layers: Mapping[str, Any]) -> Plan:
     """Merges layers of kebab-case options, later ones winning, into a plan. Raises BadInput for invalid options."""
     options = _merge(layers)
-    if "workload" not in options and (usual := default_workloads(options.get("system"))):
-        options["workload"] = usual
+    if "system" in options:
+        system = options["system"] = plugins.register_system(options["system"])
+        if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
+            options["workload"] = workloads
+        options.setdefault("read-mode", default_read_mode(system))
     path = options.get("inventory")
     inventory = _read_inventory(path) if isinstance(path, str) else None
     if inventory is not None:

@@ -6,9 +6,10 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from raftstorm.harness import plugins
+from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.backends import available_capabilities
-from raftstorm.harness.session import among_all
+from raftstorm.harness.session import among_all, supported_workloads
 from raftstorm.harness.system import traits
 
 ALL: Final = "all"
@@ -24,9 +25,16 @@ makes the verdict unknown. Shell faults are excluded too, since their commands a
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 
 
-def default_workloads(system: object) -> tuple[str, ...]:
-    """Returns the system's own default workloads, if it has any."""
-    return tuple(traits(plugins.load("system", system)).workloads) if isinstance(system, str) else ()
+def default_workloads(system: str, read_mode: str | None = None) -> tuple[str, ...]:
+    """Returns the workloads that the system declares, or else those that follow from its operations."""
+    plugin = plugins.load("system", system)
+    return tuple(traits(plugin).workloads or supported_workloads(plugin, read_mode))
+
+
+def default_read_mode(system: str) -> str | None:
+    """Returns the strongest read mode of a system without linearizable reads, and None for all others."""
+    modes = plugins.load("system", system).read_modes
+    return None if READ_MODES[0] in modes else next((mode for mode in READ_MODES if mode in modes), None)
 
 
 def resolve_workloads(requested: Sequence[str], system: str = "raft") -> tuple[str, ...]:

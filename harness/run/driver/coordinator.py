@@ -17,7 +17,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.feed import feed
@@ -32,7 +33,7 @@ from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.steering.controller import Steering
-from raftstorm.harness.system import System, TellsState
+from raftstorm.harness.system import Status, System, TellsState
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Queue
 
@@ -182,6 +183,11 @@ class Coordinator:
         if isinstance(self._system, TellsState):
             with self._phase("comparing members", CONVERGENCE_TIMEOUT_S):
                 self.states = await collect_final_states(self._world, self._system, self._nodes)
+        if hasattr(self._system, "wait_closed"):  # its sessions close in the background
+            await self._system.wait_closed()
+        self._monitor.raise_error()
+        if (error := self.interpreter.close_error) is not None:
+            raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
@@ -244,21 +250,27 @@ class Coordinator:
 
 
 def _log(message: str, error: BaseException | None) -> None:
-    log.error("%s: %r", message, error)
+    log.error("%s: %r", message, error, exc_info=error)
 
 
 async def wait_leader(world: World, monitor: Monitor, seconds: float) -> None:
     """Waits for a leader. On timeout, raises CannotRun with each node's status."""
     deadline = world.now() + int(seconds * 1e9)
-    while monitor.leader() is None:
+    while not monitor.is_ready():
+        monitor.raise_error()
         if world.now() > deadline:
-            raise CannotRun(f"No leader was elected within {seconds:g} s: {describe_nodes(monitor)}.")
+            failing = any(status is not None and status.detail for status in monitor.view().values())
+            problem = "The cluster did not become ready" if failing else "No leader was elected"
+            raise CannotRun(f"{problem} within {seconds:g} s: {describe_nodes(monitor)}.")
         await world.sleep(POLL_INTERVAL_S)
 
 
 def describe_nodes(monitor: Monitor) -> str:
-    descriptions = (
-        f"{name} does not answer" if status is None else f"{name} is {status.role} in term {status.term}"
-        for name, status in monitor.view().items()
-    )
-    return ", ".join(descriptions)
+    return ", ".join(f"{name} {describe_status(status)}" for name, status in monitor.view().items())
+
+
+def describe_status(status: Status | None) -> str:
+    if status is None:
+        return "does not answer"
+    term = f" in term {status.term}" if status.term else ""
+    return f"is {status.role}{term}" + (f" ({status.detail})" if status.detail else "")

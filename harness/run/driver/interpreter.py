@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.harness import plugins
 from raftstorm.harness.client import Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
 from raftstorm.harness.generator import Context, Dice, Generator, Source, lift
 from raftstorm.harness.generator.base import NS
@@ -73,6 +74,7 @@ class Interpreter:
         self._changed = False
         self._wake: Future[None] | None = None
         self._failure: BaseException | None = None
+        self.close_error: Exception | None = None
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -290,6 +292,7 @@ class _Thread:
             await client.close()
         except Exception as error:
             self._log(f"a client of thread {self.number} could not be closed", error)
+            self._interpreter.close_error = error
 
     async def _do(self, invocation: Invocation) -> None:
         completion, healthy = await self._call(invocation)
@@ -306,7 +309,7 @@ class _Thread:
             return await self._client.invoke(invocation), True
         except Exception as error:
             self._log(f"process {self.process} raised in {invocation.f} of {invocation.key}", error)
-            what = f"exception: {type(error).__name__}: {error}"
+            what = f"exception: {plugins.describe(error)}"
             return Completion(type=outcome_without_response(invocation), error=what), False
 
     async def _complete(self, invocation: Invocation, completion: Completion, retire: bool) -> None:

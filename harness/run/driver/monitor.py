@@ -6,13 +6,16 @@ find the leader. The samples never affect the verdict.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import PluginError
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Status, System
+from raftstorm.harness.system import READY, UNAVAILABLE, Status, System
 from raftstorm.harness.world import Task, World
 
 INTERVAL_S = 0.5
@@ -55,6 +58,7 @@ class Monitor:
         self._tasks: list[Task[None]] = []
         self._samples: dict[str, StatusSample] = {}
         self._fast_until = 0
+        self._error: Exception | None = None
 
     def start(self) -> None:
         self._tasks = [self._world.spawn(self._watch(node), name=f"monitor-{node.name}") for node in self._nodes]
@@ -78,11 +82,21 @@ class Monitor:
         leaders = [status for status in self.view().values() if status is not None and status.role == "leader"]
         return max(leaders, key=lambda status: status.term, default=None)
 
+    def is_ready(self) -> bool:
+        """Whether there is a leader or, in a system that does not report one, a node that serves requests."""
+        return any(status is not None and status.role in ("leader", READY) for status in self.view().values())
+
+    def raise_error(self) -> None:
+        """Raises PluginError if the system's `status` has raised an exception."""
+        if self._error is not None:
+            message = f"Polling the status of {self._system.name} raised {plugins.describe(self._error)}."
+            raise PluginError(message) from self._error
+
     def caught_up(self, since_ns: int) -> bool:
         """Whether every node has answered since then, and has applied everything that any of them had committed."""
         latest = [self._samples.get(node.name) for node in self._nodes]
         statuses = [sample.status for sample in latest if sample is not None and sample.time >= since_ns]
-        known = [status for status in statuses if status is not None]
+        known = [status for status in statuses if status is not None and status.role != UNAVAILABLE]
         committed = max((status.commit for status in known), default=0)
         return len(known) == len(self._nodes) and all(status.applied >= committed for status in known)
 
@@ -107,7 +121,12 @@ class Monitor:
 
     async def _poll(self, node: Node) -> None:
         sent = self._world.now()
-        status = await self._system.status(self._world, node, timeout_s=TIMEOUT_S)
+        try:
+            status = await self._system.status(self._world, node, timeout_s=TIMEOUT_S)
+        except Exception as error:
+            if self._error is None:
+                logging.getLogger("raftstorm").exception("the status of %s could not be read", node.name)
+            status, self._error = None, self._error or error
         received = self._world.now()
         line: dict[str, Any] = {"time": received, "node": node.name}
         offset_s = None

@@ -142,10 +142,11 @@ def test_a_client_that_raises(f: str, outcome: EventType, tmp_path: Path) -> Non
     async def broken(world: World, invocation: Invocation) -> Completion:
         raise ValueError("not my day")
 
+    location = f"{__file__}:{broken.__code__.co_firstlineno + 1}"
     lab = Lab(tmp_path, broken)
     events = lab.run(gen.limit(2, gen.repeat({"f": f, "key": "k", "value": None})))
     assert [(event.process, event.type, event.error) for event in events if event.type is not EventType.INVOKE] == [
-        (process, outcome, "exception: ValueError: not my day") for process in (0, 1)
+        (process, outcome, f"exception: ValueError: not my day (at {location}, in broken)") for process in (0, 1)
     ]
     assert lab.logged == [f"process {process} raised in {f} of k: not my day" for process in (0, 1)]
 

@@ -1,0 +1,1 @@
+"""Turns a user's `Client` class into a system under test."""

@@ -1,0 +1,54 @@
+"""The base class of user-written clients."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from raftstorm.harness.node import Node
+from raftstorm.harness.systems.custom.system import ClientSystem
+
+
+class Client:
+    """A connection to one node of your system. Subclass it and add the operations that the system supports.
+
+    Methods may be blocking or `async`. Each instance has its own thread and handles one call at a time. After a timeout
+    or an indeterminate error, the harness closes the instance and creates a new one. Never retry a write.
+
+    The common operations are `read(key)`, `write(key, value)` and `cas(key, expected, new)`; `raftstorm docs
+    test-your-system` lists all of them. An optional `status()` returns the node's role, such as "leader".
+    """
+
+    client_ports: Sequence[int] = ()
+    """The container ports that clients use. The first becomes `port`. The default comes from the compose file."""
+    definite_errors: tuple[type[BaseException], ...] = ()
+    """Exceptions that guarantee that the operation had no effect. All other exceptions are indeterminate."""
+    read_modes: Sequence[str] = ("linearizable",)
+    """The guarantees that reads offer. With more than one, read methods need a `mode` parameter."""
+
+    node: Node
+    """The node that this client talks to; `node.name` is its service name."""
+    host: str
+    port: int
+    """`host` and `port` lead from the harness to the node's first client port."""
+    timeout: float
+    """The harness abandons a call after this many seconds. Pass it to your library too."""
+
+    def connect(self) -> Any:
+        """Open the connection. If this raises or times out, the operation counts as not sent."""
+
+    def close(self) -> Any:
+        """Release the connection. This is also called after `connect` failed, and to interrupt a stuck call."""
+
+    def endpoint(self, port: int) -> tuple[str, int]:
+        """Return the host and port that lead to another of this node's `client_ports`."""
+        return self.node.client_endpoint(port)
+
+    def resolve(self, host: str, port: int | str) -> tuple[str, int]:
+        """Translate an address that the cluster advertises into one that the harness can reach."""
+        return self.node.resolve(host, int(port))
+
+    @classmethod
+    def as_system(cls) -> ClientSystem:
+        """Wrap this class in a system whose servers come from a compose file."""
+        return ClientSystem(cls)

@@ -1,0 +1,114 @@
+"""The operations that a client may implement: validate their signatures and convert their results."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from inspect import Parameter, signature, unwrap
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.harness import session
+from raftstorm.harness.client import READ_MODES
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.system import Answer, Refused, Registers
+
+PROTOCOLS: Final = (
+    *(Registers, session.Sets, session.Counters, session.Queues, session.Streams, session.Locks, session.Leases),
+    *(session.KeptLocks, session.Ids, session.Transactions, session.Claims, session.Watches),
+)
+OPERATIONS: Final[Mapping[str, Any]] = {
+    name: method for protocol in PROTOCOLS for name, method in vars(protocol).items() if not name.startswith("_")
+}
+OPTIONAL: Final = ("cas", "set_remove", "set_contains")
+"""Workloads leave these operations out if the client does not have them."""
+UPDATES: Final = ("write", "set_add", "set_remove", "counter_add", "enqueue", "publish", "release", "claim")
+"""The return values of these operations are ignored."""
+LISTS: Final = ("set_read", "drain", "published", "transact", "read_together", "owners", "watch", "watch_to_newest")
+
+
+class BadResult(Exception):
+    """A client method returned a value that cannot be recorded."""
+
+    def __init__(self, method: Callable[..., Any], value: object, expected: str) -> None:
+        super().__init__(f"{_describe(method)} returned {value!r:.60}, but must return {expected}")
+
+
+def _describe(method: Callable[..., Any]) -> str:
+    code = getattr(unwrap(method), "__code__", None)
+    return f"{code.co_name}() at {code.co_filename}:{code.co_firstlineno}" if code else repr(method)
+
+
+def implemented(client: type[Any]) -> list[str]:
+    return [name for name in OPERATIONS if callable(getattr(client, name, None))]
+
+
+def accepted_keywords(client: type[Any], name: str) -> set[str]:
+    """Return the keyword arguments of an operation, such as `mode`, that the client's method declares."""
+    declared = signature(getattr(client, name)).parameters
+    offered = {p.name for p in signature(OPERATIONS[name]).parameters.values() if p.kind is Parameter.KEYWORD_ONLY}
+    return offered if any(p.kind is Parameter.VAR_KEYWORD for p in declared.values()) else offered & declared.keys()
+
+
+def validate(client: type[Any]) -> None:
+    """Raise BadInput for the errors in a client class that are evident without a cluster."""
+    label, names = client.__name__, implemented(client)
+    if not names:
+        raise BadInput(f"{label} has no operations: add read(key) and write(key, value), for example.")
+    for protocol in PROTOCOLS:
+        group = [name for name in OPERATIONS if hasattr(protocol, name)]
+        present = [name for name in names if name in vars(protocol)]
+        if present and (missing := [name for name in group if name not in (*names, *OPTIONAL)]):
+            raise BadInput(f"{label} has {present[0]}(), so it also needs {'() and '.join(missing)}().")
+    _require_tuple(client, "client_ports", "port numbers", lambda item: isinstance(item, int) and 0 < item < 65536)
+    _require_tuple(client, "read_modes", " or ".join(map(repr, READ_MODES)), READ_MODES.__contains__)
+    _require_tuple(client, "definite_errors", "exception classes", lambda item: isinstance(item, type))
+    for name in names:
+        _validate_signature(client, name)
+
+
+def _require_tuple(client: type[Any], name: str, items: str, is_valid: Callable[[Any], bool]) -> None:
+    value = getattr(client, name)
+    if not isinstance(value, tuple | list) or not all(map(is_valid, value)):
+        raise BadInput(f"{client.__name__}.{name} must be a tuple of {items}, not {value!r}.")
+
+
+def _validate_signature(client: type[Any], name: str) -> None:
+    method, parameters = getattr(client, name), signature(OPERATIONS[name]).parameters
+    positional = [p.name for p in parameters.values() if p.kind is not Parameter.KEYWORD_ONLY]
+    # Dropping any of these arguments would change the meaning of the operation.
+    essential = {"name", "after", "seconds"} | ({"mode"} if len(client.read_modes) > 1 else set())
+    keywords = [keyword for keyword in parameters if keyword in essential and keyword not in positional]
+    try:
+        signature(method).bind(*positional, **dict.fromkeys([*keywords, *accepted_keywords(client, name)]))
+    except TypeError:
+        raise BadInput(f"{_describe(method)} must take ({', '.join(positional + keywords)}).") from None
+
+
+def to_answer(client: type[Any], name: str, result: Any) -> Answer:
+    """Convert what a method returned. Raises Refused for a failed compare-and-set, and BadResult."""
+    method = getattr(client, name)
+    if name == "cas" and not isinstance(result, Answer):
+        if result not in (True, False):
+            raise BadResult(method, result, "True or False")
+        if not result:
+            raise Refused("mismatch")
+        return Answer()
+    answer = result if isinstance(result, Answer) else Answer(value=result)
+    value = None if name in UPDATES else answer.value
+    if name in LISTS:
+        if not isinstance(value, Iterable) or isinstance(value, str | bytes | dict):
+            raise BadResult(method, value, "a list")
+        value = list(value)
+    if not _is_recordable(value, text=name in ("generate", "transact", "watch", "watch_to_newest")):
+        raise BadResult(method, value, "values as they were written: decode them with int() or json.loads()")
+    return msgspec.structs.replace(answer, value=value)
+
+
+def _is_recordable(value: object, *, text: bool) -> bool:
+    """Reject non-JSON values and undecoded numbers, which a checker would blame on the system as invented values."""
+    if isinstance(value, list | tuple | dict):
+        return all(_is_recordable(item, text=text) for item in (value.values() if isinstance(value, dict) else value))
+    if isinstance(value, str):
+        return text or not value.lstrip("-").isdecimal()
+    return value is None or isinstance(value, int | float)

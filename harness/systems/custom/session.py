@@ -1,0 +1,163 @@
+"""A session backed by a user's client: it connects on demand, enforces timeouts and classifies exceptions."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from traceback import walk_tb
+from typing import Any, Final
+
+from raftstorm.checkers.tracebacks import describe_exception, package_of
+from raftstorm.harness.node import Node
+from raftstorm.harness.request_guard import NO_HELLO, TIMEOUT
+from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.systems.custom import operations
+from raftstorm.harness.systems.custom.thread import ClientThread, Outcome
+
+log = logging.getLogger("raftstorm.client")
+
+PROGRAMMING_ERRORS: Final = (
+    *(AssertionError, AttributeError, ImportError, IndexError, KeyError, ModuleNotFoundError, NameError),
+    *(NotImplementedError, TypeError, UnboundLocalError, ValueError, ZeroDivisionError),
+)
+
+
+class NotConnected(Definite):
+    """The client could not connect, so the operation was not attempted."""
+
+
+@dataclass
+class ClientErrors:
+    """Classifies and logs the exceptions of one client class during one run."""
+
+    client: type[Any]
+    logged: set[tuple[str, type]] = field(default_factory=set)
+    closing: set[Future[Outcome]] = field(default_factory=set)
+    close_bug: BaseException | None = None
+    """A programming error in `close`. That method runs in the background, so this is raised when the run ends."""
+
+    def describe(self, error: BaseException) -> str:
+        return describe_exception(error, self._packages() - {"raftstorm"})
+
+    def is_bug(self, error: BaseException) -> bool:
+        """Return True for an error such as a NameError that does not come from within a third-party library."""
+        known = self._packages() | sys.stdlib_module_names
+        frames = walk_tb(error.__traceback__)
+        return type(error) in PROGRAMMING_ERRORS and all(package_of(frame) in known for frame, _ in frames)
+
+    def log_once(self, method: str, error: BaseException) -> None:
+        if (method, type(error)) not in self.logged:
+            self.logged.add((method, type(error)))
+            log.warning("first %s from %s()", type(error).__name__, method, exc_info=error)
+
+    def _packages(self) -> set[str]:
+        return {base.__module__.partition(".")[0] for base in self.client.__mro__}
+
+
+@dataclass
+class _Connection:
+    """One instance of the user's class. Its methods run on `thread`."""
+
+    thread: ClientThread = field(default_factory=ClientThread)
+    client: Any = None
+    connected: bool = False
+    call: Future[Outcome] | None = None
+
+
+class ClientSession:
+    """The base of the classes that `session_class` creates."""
+
+    def __init__(self, errors: ClientErrors, node: Node, *, timeout_s: float, session: str) -> None:
+        self.session = session
+        self._errors = errors
+        self._node = node
+        self._timeout_s = timeout_s
+        self._connection: _Connection | None = None
+
+    async def call(self, method: str, /, *arguments: Any, **keywords: Any) -> Any:
+        """Call a method of the client. Raises Definite, Indefinite, or the client's programming error."""
+        connection = self._connection = self._connection or _Connection()
+
+        def invoke() -> Any:
+            result = getattr(connection.client, method)(*arguments, **keywords)
+            return list(result) if isinstance(result, Iterator) else result  # a lazy result may block
+
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                if not connection.connected:
+                    await self._run(connection, "connect", lambda: self._connect(connection))
+                    connection.connected = True
+                return await self._run(connection, method, invoke)
+        except TimeoutError:
+            self.close()
+            raise (Indefinite(TIMEOUT) if connection.connected else NotConnected(NO_HELLO)) from None
+        except BaseException as error:
+            if not (connection.connected and isinstance(error, Definite)):
+                self.close()
+            raise
+
+    def _connect(self, connection: _Connection) -> Any:
+        client = connection.client = self._errors.client()
+        vars(client).update(node=self._node, host=self._node.host, port=self._node.port, timeout=self._timeout_s)
+        return client.connect()
+
+    async def _run(self, connection: _Connection, method: str, function: Callable[[], Any]) -> Any:
+        connection.call = connection.thread.submit(function)
+        value, error = await asyncio.wrap_future(connection.call)
+        if error is None:
+            return value
+        explicit = isinstance(error, Definite | Indefinite)
+        if explicit and connection.connected:
+            raise error
+        self._errors.log_once(method, error)
+        definite = isinstance(error, tuple(self._errors.client.definite_errors))
+        if not definite and self._errors.is_bug(error):
+            raise error
+        reason = str(error) if explicit else type(error).__name__
+        if not connection.connected:
+            raise NotConnected(f"connect: {reason}") from error
+        raise (Definite if definite else Indefinite)(reason) from error
+
+    def close(self) -> None:
+        """Close the client in the background."""
+        connection, self._connection = self._connection, None
+        if connection is None:
+            return
+        thread = connection.thread
+        if connection.call is not None and connection.call.running() and not thread.cancel() and connection.connected:
+            # Closing a connection from another thread is the only way to interrupt a blocking call.
+            thread.stop()
+            thread = ClientThread()
+        closing = thread.submit(lambda: None if connection.client is None else connection.client.close())
+        thread.stop()
+        if connection.connected:  # otherwise `close` may well miss attributes that `connect` sets
+            self._errors.closing.add(closing)
+            closing.add_done_callback(self._closed)
+
+    def _closed(self, closing: Future[Outcome]) -> None:
+        if (error := closing.result().error) is not None:
+            self._errors.log_once("close", error)
+            if self._errors.is_bug(error):
+                self._errors.close_bug = error
+        self._errors.closing.discard(closing)
+
+
+def session_class(client: type[Any]) -> type[ClientSession]:
+    """Create a session class with the client's operations, from which workloads can tell what it supports."""
+
+    def forward(name: str) -> Callable[..., Any]:
+        accepted = operations.accepted_keywords(client, name) if hasattr(client, name) else set()
+
+        async def operation(self: ClientSession, *arguments: Any, **keywords: Any) -> Answer:
+            given = {"min_index": 0, "name": None, **keywords}
+            result = await self.call(name, *arguments, **{key: given[key] for key in accepted})
+            return operations.to_answer(client, name, result)
+
+        return operation
+
+    names = [*operations.implemented(client), *operations.OPTIONAL]
+    return type(f"{client.__name__}Session", (ClientSession,), {name: forward(name) for name in names})

@@ -1,0 +1,80 @@
+"""Poll a node's status through a user's client."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import msgspec
+
+from raftstorm.harness.node import Node
+from raftstorm.harness.readiness import try_operation, unavailable
+from raftstorm.harness.system import READY, Definite, Indefinite, Status
+from raftstorm.harness.systems.custom.operations import BadResult
+from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, NotConnected
+from raftstorm.harness.world import World
+
+PROBE_TIMEOUT_S: Final = 5.0
+LEADER_ROLES: Final = ("leader", "master", "primary")
+
+
+class StatusPoller:
+    """Keeps one client per node, since many libraries take longer to connect than a single poll may last."""
+
+    def __init__(self, world: World, node: Node, session: ClientSession, errors: ClientErrors) -> None:
+        self._world = world
+        self._node = node
+        self._session = session
+        self._errors = errors
+        self._probing: asyncio.Task[Status | Exception | None] | None = None
+        self._failure = "timeout"
+        world.spawn(self._close_with_the_loop(), name=f"status-client-{node.name}")
+
+    async def poll(self, timeout_s: float) -> Status | None:
+        """Wait for the probe in progress, or start one. Raises the client's programming errors."""
+        probing = self._probing = self._probing or asyncio.create_task(self._probe())
+        await asyncio.wait([probing], timeout=timeout_s)
+        result = None
+        if probing.done():
+            result = probing.result()
+            if self._probing is probing:
+                self._probing = None
+        if isinstance(result, Exception):
+            raise result
+        return result or await unavailable(self._world, self._node, self._failure)
+
+    async def _probe(self) -> Status | Exception | None:
+        has_status = hasattr(self._errors.client, "status")
+        try:
+            if has_status:
+                status = self._convert(await self._session.call("status"))
+            else:
+                await try_operation(self._session, self._errors.client.read_modes[0])
+                status = Status(id=self._node.name, role=READY)
+        except (Definite, Indefinite) as error:
+            self._failure = self._errors.describe(error.__cause__) if error.__cause__ else str(error)
+            if isinstance(error, Definite) and not has_status and not isinstance(error, NotConnected):
+                # Healthy followers of some systems reject every operation.
+                return Status(id=self._node.name, role="rejecting", detail=self._failure)
+            return None
+        except Exception as error:
+            return error
+        self._failure = "timeout" if status else "status() returned None"
+        return status
+
+    def _convert(self, result: object) -> Status | None:
+        if result is None:
+            return None
+        status = Status(role=result) if isinstance(result, str) else result
+        if not isinstance(status, Status):
+            raise BadResult(self._errors.client.status, result, 'a role such as "leader", a Status or None')
+        name, role = self._node.name, status.role.lower()
+        if role in LEADER_ROLES:
+            return msgspec.structs.replace(status, id=name, role="leader", leader=name)
+        return msgspec.structs.replace(status, id=name, role=role)
+
+    async def _close_with_the_loop(self) -> None:
+        try:
+            await self._world.future()
+        finally:
+            self._session.close()

@@ -1,0 +1,70 @@
+"""A system under test that is defined by a user's client class."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import fields
+from typing import Any, Final
+
+from raftstorm.harness.base_system import BaseSystem
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node import Node
+from raftstorm.harness.session import supported_workloads
+from raftstorm.harness.system import Status, Traits
+from raftstorm.harness.systems.custom import operations
+from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, session_class
+from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPoller
+from raftstorm.harness.world import World
+
+CLOSE_TIMEOUT_S: Final = 1.0
+
+
+class ClientSystem(BaseSystem):
+    """Wraps a `Client` class. To run without a compose file, subclass this and implement `install` and `start`."""
+
+    starts_within_s = 60.0
+    lacks: Mapping[str, str] = {"clocks": "its client does not report the server's time"}
+
+    def __init__(self, client: type[Any]) -> None:
+        operations.validate(client)
+        self.name = getattr(self, "name", client.__name__.lower())
+        for name in ("name", "read_modes", "lacks", *(item.name for item in fields(Traits))):
+            if value := getattr(client, name, None):
+                setattr(self, name, value)
+        self.client_only = type(self).start is ClientSystem.start
+        self.omitted_operations = [name for name in operations.OPTIONAL if not hasattr(client, name)]
+        self.session_class = session_class(client)
+        self.workloads = getattr(self, "workloads", ()) or supported_workloads(self, every_type=True)
+        self._errors = ClientErrors(client)
+        self._world: World | None = None
+        self._pollers: dict[str, StatusPoller] = {}
+
+    async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
+        """Copy configuration files to the nodes. By default there are none."""
+
+    async def start(self, node: Node) -> int:
+        raise BadInput(f"The system {self.name} is only a client: name its servers with --compose FILE.")
+
+    def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> ClientSession:
+        self._enter(world)
+        return self.session_class(self._errors, node, timeout_s=timeout_s, session=session)
+
+    async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
+        self._enter(world)
+        if node.name not in self._pollers:
+            session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="status")
+            self._pollers[node.name] = StatusPoller(world, node, session, self._errors)
+        return await self._pollers[node.name].poll(timeout_s)
+
+    async def wait_closed(self) -> None:
+        """Give clients a moment to close, and raise any programming error in their `close`."""
+        if pending := [asyncio.wrap_future(future) for future in self._errors.closing.copy()]:
+            await asyncio.wait(pending, timeout=CLOSE_TIMEOUT_S)
+        if self._errors.close_bug is not None:
+            raise self._errors.close_bug
+
+    def _enter(self, world: World) -> None:
+        """Forget the previous run, since one system object serves a whole series."""
+        if world is not self._world:
+            self._world, self._pollers, self._errors = world, {}, ClientErrors(self._errors.client)

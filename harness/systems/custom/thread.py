@@ -1,0 +1,79 @@
+"""Run a user's client on its own thread, where it cannot block the harness.
+
+Asyncio clients get a thread too, with a private event loop, because a coroutine can block or ignore cancellation. The
+threads are daemons and are never joined, so a stuck call delays neither the run nor the exit of the process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from inspect import isawaitable
+from queue import SimpleQueue
+from threading import Thread
+from typing import Any, NamedTuple
+
+
+class Outcome(NamedTuple):
+    """The result of a call. Errors travel as values, since asyncio treats several exception types specially."""
+
+    value: Any = None
+    error: BaseException | None = None
+
+
+class ClientThread:
+    """Executes functions in the order of submission, and awaits their results if necessary."""
+
+    def __init__(self) -> None:
+        self._jobs: SimpleQueue[tuple[Callable[[], Any], Future[Outcome]] | None] = SimpleQueue()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._task: asyncio.Future[Any] | None = None
+        self._wake = asyncio.Event()
+        Thread(target=self._serve, name="raftstorm-client", daemon=True).start()
+
+    def submit(self, function: Callable[[], Any]) -> Future[Outcome]:
+        future: Future[Outcome] = Future()
+        self._jobs.put((function, future))
+        self._call_in_loop(self._wake.set)
+        return future
+
+    def cancel(self) -> bool:
+        """Cancel the current coroutine. Return False if the client has only made blocking calls."""
+        if self._task is not None:
+            self._call_in_loop(self._task.cancel)
+        return self._task is not None
+
+    def stop(self) -> None:
+        """End the thread after the jobs submitted so far."""
+        self._jobs.put(None)
+        self._call_in_loop(self._wake.set)
+
+    def _call_in_loop(self, callback: Callable[[], object]) -> None:
+        if self._loop is not None:
+            with suppress(RuntimeError):  # the loop is already closed
+                self._loop.call_soon_threadsafe(callback)
+
+    def _serve(self) -> None:
+        runner = asyncio.Runner()  # creates its loop on first use
+        while (job := self._jobs.get()) is not None:
+            function, future = job
+            if future.set_running_or_notify_cancel():
+                future.set_result(self._execute(function, runner))
+            while self._loop is not None and self._jobs.empty():
+                # Libraries run background tasks, such as keep-alives, between calls.
+                self._loop.run_until_complete(self._wake.wait())
+                self._wake.clear()
+        runner.close()
+
+    def _execute(self, function: Callable[[], Any], runner: asyncio.Runner) -> Outcome:
+        try:
+            value = function()
+            if isawaitable(value):
+                self._loop = runner.get_loop()
+                self._task = asyncio.ensure_future(value, loop=self._loop)
+                value = self._loop.run_until_complete(self._task)
+        except BaseException as error:
+            return Outcome(error=error)
+        return Outcome(value)

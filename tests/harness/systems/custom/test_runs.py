@@ -1,0 +1,69 @@
+"""Complete runs of a system defined in one file, including the errors that its author may make."""
+
+from __future__ import annotations
+
+import json
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+
+import raftstorm
+from tests.harness.systems.custom import dictionary
+from tests.harness.whole_runs import finish, lines, run, start, wait
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+FLAGS = [f"--{name.replace('_', '-')}={value}" for name, value in dictionary.OPTIONS.items()]
+RUN = ["run", "--system", "system.py", "--name", "it", *FLAGS]
+
+
+def write_system(directory: Path, patch: str = "") -> int:
+    """Write the dictionary system with one more line, and return that line's number."""
+    source = Path(dictionary.__file__).read_text().replace("SYSTEM =", f"import logging, time; {patch}\nSYSTEM =")
+    (directory / "system.py").write_text(source)
+    return source.count("\n") - 1
+
+
+def test_without_status_faults_choose_a_node_and_the_stored_run_needs_no_import(tmp_path: Path) -> None:
+    write_system(tmp_path, "DictionaryClient.close = lambda self: logging.getLogger('library').error('noise')")
+    (tmp_path / "faults.toml").write_text('[[fault]]\nat = 1\nfor = 0.3\nkind = "pause"\nnodes = ["leader"]\n')
+    arguments = [word for word in RUN if "nemesis" not in word]
+    code, out, err = run(tmp_path, *arguments, "--schedule=faults.toml", "--time-limit=3", "--json")
+    assert code == 0, out + err
+    assert json.loads(out.splitlines()[-1])["faults"][0]["effective"] == 1
+    assert "noise" not in out + err
+    assert "noise" in (tmp_path / "results/runs/it/client.log").read_text()
+    (tmp_path / "system.py").write_text("raise SystemExit('imported')")
+    assert run(tmp_path, "check", "it")[0] == 0
+
+
+def test_a_system_can_be_passed_as_an_object(tmp_path: Path) -> None:
+    system = dictionary.Dictionary(dictionary.DictionaryClient)
+    folder = raftstorm.run(system=system, results=str(tmp_path), **{**dictionary.OPTIONS, "time_limit": 2})
+    assert folder.verdict()["verdict"] == "valid"
+
+
+@pytest.mark.parametrize(
+    ("method", "exit_code"),
+    [
+        *[(f"Dictionary.{name}", 3) for name in ("check", "checkers", "install", "start", "status", "version")],
+        *[(f"Dictionary.{name}", 2) for name in ("state", "pid")],
+        *[(f"DictionaryClient.{name}", code) for name, code in {"connect": 3, "write": 2, "close": 2}.items()],
+    ],
+)
+def test_an_exception_is_reported_with_file_and_line(tmp_path: Path, method: str, exit_code: int) -> None:
+    line = write_system(tmp_path, f"{method} = lambda *a, **k: oops")
+    code, out, err = run(tmp_path, *RUN, "--json")
+    assert code == exit_code, out + err
+    assert f"NameError: name 'oops' is not defined (at {tmp_path}/system.py:{line}," in out + err
+    assert "in raftstorm" not in out + err
+
+
+def test_ctrl_c_ends_a_run_whose_client_is_stuck(tmp_path: Path) -> None:
+    write_system(tmp_path, "DictionaryClient.write = lambda *a: time.sleep(1e6)")
+    process = start(tmp_path, *RUN, "--time-limit=1000", "--call-timeout=1")
+    wait(lambda: lines(tmp_path / "results/runs/it/history.jsonl") > 50, "the first operations", process)
+    process.send_signal(signal.SIGINT)
+    code, out, _ = finish(process)
+    assert (code, "interrupted" in out) == (2, True)

@@ -1,0 +1,146 @@
+"""Outcomes, timeouts and validation of user-written clients, without a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from raftstorm.client import Answer, Client, Definite, Indefinite, Node, Refused
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins import register_system
+from raftstorm.harness.run.config.selection import default_read_mode, default_workloads
+from raftstorm.harness.systems.custom.operations import BadResult
+from raftstorm.harness.systems.custom.thread import ClientThread
+from raftstorm.harness.world.real import RealWorld
+
+WRITE, READ, CAS = ("write", "k", 1), ("read", "k"), ("cas", "k", 1, 2)
+
+
+def client(**members: Any) -> type[Client]:
+    defaults = {"read": lambda self, key: 1, "write": lambda self, key, value: "OK", "__module__": __name__}
+    return type("Example", (Client,), {"definite_errors": (PermissionError,), **defaults, **members})
+
+
+def call(kind: type[Client], method: str, *arguments: Any, timeout_s: float = 30, **keywords: Any) -> Any:
+    async def main() -> Any:
+        node = Node("n1", "127.0.0.1", 0, "", None)  # type: ignore[arg-type]
+        with closing(kind.as_system().connect(RealWorld(1), node, timeout_s=timeout_s, session="s")) as session:
+            return await getattr(session, method)(*arguments, **keywords)
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    ("method", "raised", "outcome"),
+    [
+        ("write", PermissionError, Definite),
+        ("write", ConnectionError, Indefinite),
+        ("write", TimeoutError, Indefinite),
+        ("write", SystemExit, Indefinite),
+        ("write", asyncio.CancelledError, Indefinite),
+        ("write", Refused, Refused),
+        ("write", NameError, NameError),
+        ("connect", ConnectionError, Definite),
+        ("connect", Indefinite, Definite),
+        ("connect", NameError, NameError),
+    ],
+)
+def test_exceptions_are_classified(method: str, raised: Any, outcome: Any, is_async: bool) -> None:
+    def fail(*arguments: Any) -> None:
+        raise raised
+
+    async def fail_async(*arguments: Any) -> None:
+        fail()
+
+    with pytest.raises(outcome):
+        call(client(**{method: fail_async if is_async else fail}), *WRITE)
+
+
+def test_a_stuck_blocking_call_times_out_and_is_interrupted_by_close() -> None:
+    closed = threading.Event()
+    with pytest.raises(Indefinite, match="timeout"):
+        call(client(write=lambda *_: closed.wait(), close=lambda _: closed.set()), *WRITE, timeout_s=0.5)
+    assert closed.wait(30)
+
+
+def test_a_coroutine_that_blocks_its_loop_times_out() -> None:
+    release = threading.Event()
+
+    async def write(*arguments: Any) -> None:
+        release.wait()
+
+    with pytest.raises(Indefinite, match="timeout"):
+        call(client(write=write), *WRITE, timeout_s=0.5)
+    release.set()
+
+
+def test_a_write_is_not_sent_after_its_connection_attempt_timed_out() -> None:
+    release, closed, sent = threading.Event(), threading.Event(), threading.Event()
+    slow = client(connect=lambda _: release.wait(), write=lambda *_: sent.set(), close=lambda _: closed.set())
+    with pytest.raises(Definite):
+        call(slow, *WRITE, timeout_s=0.5)
+    release.set()
+    assert closed.wait(30)
+    assert not sent.is_set()
+
+
+def test_the_event_loop_keeps_running_between_calls() -> None:
+    thread, fired = ClientThread(), threading.Event()
+
+    async def schedule() -> None:
+        asyncio.get_running_loop().call_later(0.05, fired.set)
+
+    thread.submit(schedule).result(30)
+    assert fired.wait(30)
+    assert thread.submit(lambda: asyncio.sleep(0, 7)).result(30).value == 7
+    thread.stop()
+
+
+def test_results_are_converted() -> None:
+    assert call(client(), *WRITE) == Answer()
+    assert call(client(), *READ, mode="stale", min_index=3) == Answer(value=1)
+    assert call(client(read=lambda self, key, mode: mode), *READ, mode="stale").value == "stale"
+    assert call(client(cas=lambda *_: True), *CAS).matched
+    with pytest.raises(Refused):
+        call(client(cas=lambda *_: False), *CAS)
+
+
+@pytest.mark.parametrize(("operation", "result"), [(READ, b"1"), (READ, "1"), (READ, object()), (CAS, None)])
+def test_a_bad_result_is_blamed_on_the_client(operation: Any, result: Any) -> None:
+    with pytest.raises(BadResult, match=r"test_session\.py:\d+ returned"):
+        call(client(**{operation[0]: lambda *_: result}), *operation)
+
+
+@pytest.mark.parametrize(
+    ("members", "message"),
+    [
+        ({"read": None, "write": None}, "has no operations"),
+        ({"write": None}, "also needs write"),
+        ({"write": lambda self, key: 1}, r"must take \(self, key, value\)"),
+        ({"read_modes": ("linearizable", "stale")}, r"must take \(self, key, mode\)"),
+        ({"read_modes": "stale"}, "read_modes must be a tuple"),
+        ({"client_ports": 80}, "client_ports must be a tuple"),
+    ],
+)
+def test_invalid_classes_are_refused(members: dict[str, Any], message: str) -> None:
+    with pytest.raises(BadInput, match=message):
+        client(**members).as_system()
+
+
+@pytest.mark.parametrize(
+    ("members", "workloads", "mode"),
+    [
+        ({}, ("register",), None),
+        ({"read_modes": ("sequential",)}, ("register", "follower-reads"), "sequential"),
+        ({"set_add": lambda *_: 1, "set_read": lambda *_: []}, ("register", "set"), None),
+        ({"read": None, "write": None, "generate": lambda _: 1}, ("unique-ids",), None),
+    ],
+)
+def test_defaults_follow_from_the_client(members: dict[str, Any], workloads: Any, mode: str | None) -> None:
+    name = register_system(client(**members))
+    assert (default_workloads(name), default_read_mode(name)) == (workloads, mode)
