@@ -1,7 +1,7 @@
-"""The group of commands, and the one place where exceptions become sentences and exit codes.
+"""The `raftstorm` command group. This is the only place where exceptions become messages and exit codes.
 
-Exit codes: 0 valid, 1 invalid, 2 unknown, 3 could not run (bad input, no engine, unreachable host). Every non-zero exit
-has one clear sentence on stderr; a traceback is shown only with --debug.
+Exit codes: 0 valid, 1 invalid, 2 unknown, 3 could not run. Errors print one sentence on stderr, and a traceback only
+with --debug.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from raftstorm.results.errors import StoreError
 EXIT_CANNOT_RUN = 3
 EXIT_INTERRUPTED = 130
 EXIT_BROKEN_PIPE = 141
-"""The reader of the output went away: the code of a program that SIGPIPE ended."""
+"""The conventional exit code of a process that SIGPIPE terminated."""
 
 
 class _Told(NamedTuple):
@@ -59,8 +59,8 @@ COMMANDS: Final = {
 election."""
 
 
-class _Unread(Exception):
-    """The reader of our output went away."""
+class _BrokenPipe(Exception):
+    """The reader of stdout closed the pipe."""
 
 
 class _Commands(click.Group):
@@ -92,7 +92,7 @@ class _Commands(click.Group):
         try:
             return super().invoke(ctx)
         except BrokenPipeError as error:
-            raise _Unread from error
+            raise _BrokenPipe from error
 
 
 @click.group(cls=_Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
@@ -123,34 +123,34 @@ def main(arguments: list[str] | None = None) -> None:
     arguments = (sys.argv[1:] if arguments is None else arguments) or ["--help"]
     debug = "--debug" in arguments
     tune_process()
-    _hold_every_character()
+    _escape_unencodable_output()
     try:
         code = cli.main(arguments, prog_name="raftstorm", standalone_mode=False)
     except click.exceptions.Exit as exit_:
         code = exit_.exit_code
     except (click.Abort, KeyboardInterrupt):
-        code = _complain("interrupted.", debug, EXIT_INTERRUPTED)
+        code = _report_error("interrupted.", debug, EXIT_INTERRUPTED)
     except click.ClickException as error:
-        code = _complain(error.format_message(), debug, EXIT_CANNOT_RUN)
+        code = _report_error(error.format_message(), debug, EXIT_CANNOT_RUN)
     except (RaftstormError, StoreError, HistoryError) as error:
-        code = _complain(str(error), debug, EXIT_CANNOT_RUN)
-    except _Unread:
-        # Python would complain at exit of what is left of the output, with a code of its own.
+        code = _report_error(str(error), debug, EXIT_CANNOT_RUN)
+    except _BrokenPipe:
+        # Otherwise Python fails to flush stdout at exit, and changes the exit code.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = EXIT_BROKEN_PIPE
     except Exception as error:
-        code = _complain(_unforeseen(error), debug, EXIT_CANNOT_RUN)
+        code = _report_error(_describe_unexpected(error), debug, EXIT_CANNOT_RUN)
     sys.exit(code or 0)
 
 
-def _hold_every_character() -> None:
-    """A stream that cannot encode a character (LANG=C, PYTHONIOENCODING=ascii) gets it as an escape."""
+def _escape_unencodable_output() -> None:
+    """Escapes characters that the output encoding lacks (LANG=C, PYTHONIOENCODING=ascii) instead of failing."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
 
 
-def _unforeseen(error: Exception) -> str:
+def _describe_unexpected(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
         return "there is no space left where the output goes."
     from raftstorm.harness import plugins
@@ -160,12 +160,12 @@ def _unforeseen(error: Exception) -> str:
     return f"this is a bug in raftstorm: {type(error).__name__}: {error} (--debug shows where)."
 
 
-def _complain(sentence: str, debug: bool, code: int) -> int:
+def _report_error(message: str, debug: bool, code: int) -> int:
     if debug:
         import traceback
 
         traceback.print_exc()
     from raftstorm.harness.cli.output import echo  # imports msgspec
 
-    echo(f"raftstorm: {sentence}", err=True)
+    echo(f"raftstorm: {message}", err=True)
     return code

@@ -248,6 +248,8 @@ class Runner:
                     self._experiment, time_limit=self._coordinator.stopped_after_s
                 )
                 self._save_run(options=self._experiment.stored_options())
+            if self._coordinator.manual_requests:
+                self._save_run(manual_faults=self._coordinator.manual_requests)
             if self._coordinator.states is not None:
                 self._save_run(states=msgspec.to_builtins(self._coordinator.states))
             if self._coordinator.interrupted is not None:

@@ -1,4 +1,4 @@
-"""The processes that judge keys: what they answer, and that none is left when the one that they work for is gone."""
+"""The checker process pool returns results in order and exits with its parent."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ if __name__ == "__main__":
 """
 
 
-def test_several_processes_answer_in_order() -> None:
+def test_parallel_results_keep_their_order() -> None:
     with budgets(60, 1, jobs=2) as budget:
         assert list(budget().map(abs, [-3, 1, -2])) == [3, 1, 2]
 
 
 @pytest.mark.parametrize(("worth_s", "here"), [(0.0, SAMPLE_SIZE), (3600.0, SAMPLE_THRESHOLD)])
-def test_many_keys_are_handed_over_where_it_pays(worth_s: float, here: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_pool_is_used_only_for_slow_keys(worth_s: float, here: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MIN_PARALLEL_KEY_S", worth_s)
     with budgets(60, 1, jobs=2) as budget:
         processes = list(budget().map(process_of, range(SAMPLE_THRESHOLD)))
@@ -46,8 +46,8 @@ def process_of(item: int) -> int:
 
 @pytest.mark.parametrize("killed_by", [signal.SIGTERM, signal.SIGKILL])
 @pytest.mark.parametrize("seconds", [0, 600], ids=["idle", "at-work"])
-def test_nothing_stays_when_a_check_is_killed(killed_by: signal.Signals, seconds: int, tmp_path: Path) -> None:
-    """All of them have its output open, so its end is theirs."""
+def test_workers_exit_when_the_check_is_killed(killed_by: signal.Signals, seconds: int, tmp_path: Path) -> None:
+    """The workers inherit stdout, so end of file means that all have exited."""
     script = tmp_path / "busy.py"
     script.write_text(BUSY.format(seconds=seconds) + ("" if seconds else "        time.sleep(600)\n"))
     environment = {"PYTHONPATH": str(ROOT)}

@@ -1,4 +1,4 @@
-"""The command line: bad input gets one clear sentence and exit code 3, and leaves nothing behind."""
+"""Bad command-line input gets one clear sentence and exit code 3, and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_bad_toml_names_the_line(capsys: pytest.CaptureFixture[str], tmp_path: P
     assert "line 2" in capsys.readouterr().err
 
 
-def test_a_results_folder_that_cannot_be(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_an_unusable_results_directory(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     assert command("run", "--results", "file/runs") == 3
     assert "file/runs cannot be written" in capsys.readouterr().err
@@ -77,8 +77,8 @@ def test_no_engine(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="threads are counted in /proc")
-def test_a_command_has_no_threads_that_spin(tmp_path: Path) -> None:
-    """Those that numpy would start for matrices."""
+def test_numpy_starts_no_blas_threads(tmp_path: Path) -> None:
+    """Idle BLAS threads spin and take CPU time from the nodes."""
     program = "import os\nfrom raftstorm.harness.cli import main\ntry: main()\nfinally:\n    import numpy\n"
     program += "    print(len(os.listdir('/proc/self/task')))"
     environment = {name: value for name, value in os.environ.items() if name != "OPENBLAS_NUM_THREADS"}
@@ -130,7 +130,7 @@ def test_a_series_that_is_cut_short(
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_an_interrupted_simulation_says_how_far_it_came(
+def test_an_interrupted_simulation_reports_its_progress(
     number: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     from raftstorm.harness.simulation import simulate
@@ -160,7 +160,7 @@ def test_an_interrupted_simulation_says_how_far_it_came(
     assert 'name="interrupted"' in Path("results/runs/cut/junit.xml").read_text()
 
 
-def test_a_history_alone_is_judged(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_a_history_file_is_checked(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK)
     assert command("check", "history.jsonl", "--json") == 2
     said = json.loads(capsys.readouterr().out.strip().splitlines()[-1])
@@ -170,7 +170,7 @@ def test_a_history_alone_is_judged(capsys: pytest.CaptureFixture[str], tmp_path:
 
 
 @pytest.mark.parametrize(("mode", "code", "checker"), [("stale", 2, "no-invented-values"), (None, 1, "linearizable")])
-def test_a_history_alone_is_judged_by_the_reads_that_were_asked_for(
+def test_a_history_file_is_checked_by_its_read_modes(
     mode: str | None, code: int, checker: str, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK + read_of_nothing(2, mode))
@@ -179,7 +179,9 @@ def test_a_history_alone_is_judged_by_the_reads_that_were_asked_for(
     assert f"register: {checker}" in [result["checker"] for result in said["checkers"]]
 
 
-def test_the_end_of_a_lone_history_is_judged_by_its_healing(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_final_reads_of_a_history_file_are_checked_after_healing(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
     common = {"time": 15, "process": "nemesis", "f": "heal", "value": {"action": "heal"}}
     heal = "".join(json.dumps({"index": i, "type": t, **common}) + "\n" for i, t in ((2, "invoke"), (3, "ok")))
     (tmp_path / "history.jsonl").write_text(INVOKE + OK + heal + read_of_nothing(4, "stale"))
@@ -188,7 +190,7 @@ def test_the_end_of_a_lone_history_is_judged_by_its_healing(capsys: pytest.Captu
     assert [anomaly["kind"] for anomaly in said["anomalies"]] == ["not-converged"]
 
 
-def test_reads_asked_for_in_several_modes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_mixed_read_modes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     reads = read_of_nothing(2, "stale") + read_of_nothing(4, "lease")
     (tmp_path / "history.jsonl").write_text(INVOKE + OK + reads)
     assert command("check", "history.jsonl", "--json") == 1  # a lease read of nothing, after a write
@@ -202,7 +204,7 @@ def read_of_nothing(index: int, mode: str | None) -> str:
     return "".join(json.dumps(event) + "\n" for event in events)
 
 
-def test_a_verdict_that_nobody_reads_is_not_taken_for_valid(tmp_path: Path) -> None:
+def test_a_broken_pipe_does_not_exit_as_valid(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK)
     program = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "check", "history.jsonl"]
     reading, writing = os.pipe()
@@ -215,14 +217,12 @@ def test_a_verdict_that_nobody_reads_is_not_taken_for_valid(tmp_path: Path) -> N
     assert (ended.returncode, ended.stderr) == (141, "")
 
 
-def test_no_command_is_a_call_for_help(capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_command_prints_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert command() == 0
     assert "Usage: raftstorm" in capsys.readouterr().out
 
 
-def test_a_history_that_was_cut_is_judged_without_its_last_line(
-    capsys: pytest.CaptureFixture[str], tmp_path: Path
-) -> None:
+def test_a_truncated_last_line_is_ignored(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(INVOKE + OK[:30])
     assert command("check", "history.jsonl", "--json") == 2
     assert json.loads(capsys.readouterr().out.strip().splitlines()[-1])["history_cut"] is True

@@ -1,4 +1,4 @@
-"""Monotonic clocks that run fast or slow: how fast, what proves it, and what libfaketime makes of it."""
+"""Tests how clock drift is chosen and verified, and how libfaketime applies it."""
 
 from __future__ import annotations
 
@@ -96,11 +96,11 @@ def proven(wanted: float, rates: Mapping[str, float]) -> Mapping[str, float]:
 
 
 @pytest.mark.parametrize("rate", [0.5, 0.95, 0.99, 1.01, 1.3])
-def test_drift_is_proven_by_what_the_process_shows(rate: float) -> None:
+def test_drift_is_verified_by_the_servers_readings(rate: float) -> None:
     assert proven(rate, {"n1": rate})["n1"] == pytest.approx(rate, abs=0.2 * abs(rate - 1))
 
 
-def test_a_clock_that_runs_otherwise_is_told() -> None:
+def test_a_wrong_rate_is_reported() -> None:
     with pytest.raises(CannotRun, match=r"The monotonic clock of n1 runs at \S+ times the true rate, not 1.05 times\."):
         proven(1.05, {"n1": 1.0})
     with pytest.raises(CannotRun, match="n1 did not report within 20 s how fast"):
@@ -115,7 +115,7 @@ def python(source: str, *arguments: str, **clock: str) -> subprocess.Popen[str]:
 
 @linux
 @pytest.mark.parametrize("rate", [0.95, 1.05])
-def test_a_rate_from_the_beginning_on_makes_no_jump(tmp_path: Path, rate: float) -> None:
+def test_a_rate_set_at_startup_causes_no_jump(tmp_path: Path, rate: float) -> None:
     out, _ = python(CLOCKS, str(tmp_path / "synced"), FAKETIME=f"+0 x{rate}").communicate(timeout=60)
     clock = json.loads(out)
     least, most = clock["rates"]

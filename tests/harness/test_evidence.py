@@ -1,4 +1,4 @@
-"""Half the evidence is no proof of the whole: what a run lost makes it unknown, by name, and hides nothing."""
+"""Missing evidence makes a run unknown, is named in the verdict, and does not hide anomalies."""
 
 from __future__ import annotations
 
@@ -69,20 +69,20 @@ def lose_lines(path: Path, at: int) -> None:
 TRACE = "nodes/n2/trace.jsonl"
 
 
-def test_what_is_whole_is_valid(folder: RunFolder) -> None:
+def test_a_complete_run_is_valid(folder: RunFolder) -> None:
     verdict = check_run(folder)
     assert verdict["verdict"] == "valid"
     assert "evidence" not in [result["checker"] for result in verdict["checkers"]]
 
 
 @pytest.mark.parametrize("file", [TRACE, "history.jsonl"])
-def test_a_line_is_whole_without_its_newline(folder: RunFolder, file: str) -> None:
+def test_the_last_newline_is_optional(folder: RunFolder, file: str) -> None:
     path = folder.path / file
     path.write_bytes(path.read_bytes().removesuffix(b"\n"))
     assert check_run(folder)["verdict"] == "valid"
 
 
-def test_a_system_without_traces_lacks_none(whole: Path, tmp_path: Path) -> None:
+def test_a_system_without_traces_is_complete(whole: Path, tmp_path: Path) -> None:
     folder = RunFolder(Path(shutil.copytree(whole, tmp_path / "base")))
     change(folder, lambda run: (run.pop("evidence"), run["options"].update(system="etcd")))
     for trace in folder.path.glob("nodes/*/trace.jsonl"):
@@ -104,7 +104,7 @@ def test_a_system_without_traces_lacks_none(whole: Path, tmp_path: Path) -> None
         ("history.jsonl", lambda path: lose_lines(path, 9), "history.jsonl is damaged: line 10: "),
     ],
 )
-def test_what_is_missing_is_named(folder: RunFolder, file: str, harm: Callable[[Path], object], named: str) -> None:
+def test_missing_files_are_named(folder: RunFolder, file: str, harm: Callable[[Path], object], named: str) -> None:
     harm(folder.path / file)
     verdict = check_run(folder)
     (reason,) = [result["reason"] for result in verdict["checkers"] if result["checker"] == "evidence"]
@@ -119,14 +119,14 @@ def test_what_is_missing_is_named(folder: RunFolder, file: str, harm: Callable[[
         ("run_seconds", "the run did not finish"),
     ],
 )
-def test_what_run_json_lost(folder: RunFolder, member: str, named: str) -> None:
+def test_missing_metadata_is_named(folder: RunFolder, member: str, named: str) -> None:
     change(folder, lambda run: run.pop(member))
     verdict = check_run(folder)
     assert verdict["verdict"] == "unknown"
     assert named in [result["reason"] for result in verdict["checkers"] if result["checker"] == "evidence"]
 
 
-def test_a_broken_promise_is_seen_all_the_same(folder: RunFolder) -> None:
+def test_anomalies_are_reported_despite_missing_evidence(folder: RunFolder) -> None:
     for trace in folder.path.glob("nodes/*/trace.jsonl"):
         records = [json.loads(line) | {"role": "leader"} for line in trace.read_text().splitlines()]
         trace.write_text("".join(json.dumps(record) + "\n" for record in records))
@@ -138,7 +138,7 @@ def test_a_broken_promise_is_seen_all_the_same(folder: RunFolder) -> None:
 
 
 @pytest.mark.parametrize("harm", [remove, lambda path: lose_lines(path, 9)], ids=["lost", "damaged"])
-def test_the_command_tells_what_the_rest_proves(
+def test_check_reports_on_the_remaining_evidence(
     harm: Callable[[Path], object], folder: RunFolder, capsys: pytest.CaptureFixture[str]
 ) -> None:
     harm(folder.history_path)
@@ -154,7 +154,7 @@ def test_a_run_that_never_began(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("run", [{"phases": 3}, {"nodes": ["n1"]}, {"run_seconds": "long"}, {"options": []}])
-def test_a_run_json_of_something_else(tmp_path: Path, run: dict[str, Any]) -> None:
+def test_a_foreign_run_json_is_rejected(tmp_path: Path, run: dict[str, Any]) -> None:
     folder = RunFolder(tmp_path)
     folder.save_run(run)
     folder.history_path.write_bytes(b"")

@@ -1,4 +1,4 @@
-"""Experiments: layers of options, and one clear sentence for each thing that cannot work."""
+"""Tests option defaults, precedence and validation messages."""
 
 from __future__ import annotations
 
@@ -56,13 +56,13 @@ def test_without_fuse_power_and_disk_faults_are_left_out_or_refused(monkeypatch:
     assert "power" in build_experiment({"cluster": "sim"}).nemesis
 
 
-def test_disks_can_fail_where_that_is_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_faulty_disks_are_used_only_when_needed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse, "is_missing", lambda: False)
     assert [needs_faulty_disks(kinds) for kinds in (("kill",), ("power",), ("disk", "kill"))] == [False, True, True]
     assert skipped_faults(build_experiment({"nemesis": "all"})) == ()
 
 
-def test_where_fuse_is_looked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fuse_detection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///var/run/docker.sock")
     assert (fuse.is_missing("/dev/null"), fuse.is_missing("/dev/no-such-device")) == (False, True)
     monkeypatch.setenv("DOCKER_HOST", "tcp://10.0.0.9:2376")
@@ -77,7 +77,7 @@ def test_flags_win_over_the_file(tmp_path: Path) -> None:
 
 
 def test_all_workloads_are_those_that_the_system_can_run() -> None:
-    """But the one that shows what no lock can promise."""
+    """The workload that demonstrates the limits of locks is excluded."""
     assert build_experiment({"workload": "all"}).workload == tuple(
         name for name in plugins.names("workload") if name not in ("mutex", "watch", "stream")
     )
@@ -129,7 +129,7 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
         ({"workload": ["register", "register"]}, "named twice"),
     ],
 )
-def test_what_cannot_work(options: dict[str, Any], sentence: str) -> None:
+def test_invalid_options(options: dict[str, Any], sentence: str) -> None:
     with pytest.raises(BadInput, match=sentence):
         build_experiment(options)
 
@@ -142,19 +142,19 @@ def test_what_cannot_work(options: dict[str, Any], sentence: str) -> None:
         ("node = 3\n", r"'node' that does not exist: did you mean 'nodes'\?"),
     ],
 )
-def test_files_that_cannot_work(tmp_path: Path, text: str, sentence: str) -> None:
+def test_invalid_files(tmp_path: Path, text: str, sentence: str) -> None:
     file = tmp_path / "bad.toml"
     file.write_text(text)
     with pytest.raises(BadInput, match=sentence):
         load_file(str(file))
 
 
-def test_a_file_that_is_not_there() -> None:
+def test_missing_file() -> None:
     with pytest.raises(BadInput, match="cannot be read: No such file"):
         load_file("/nowhere/nightly.toml")
 
 
-def test_a_run_with_drift_has_no_clock_faults_but_in_the_simulator() -> None:
+def test_drift_excludes_clock_faults_except_in_the_simulator() -> None:
     drifting = read_plan({"drift": 5, "seed": 3})
     assert set(drifting.experiment.nemesis) == {"partition", "kill", "pause"}
     assert sorted(drifting.clock_rates.values()) == [0.95, 0.95, 1.05, 1.05, 1.05]
@@ -177,9 +177,9 @@ def test_a_system_whose_members_cannot_change(monkeypatch: pytest.MonkeyPatch) -
     ("drift", "bound", "share"),
     [(None, None, 0.9), (5.0, None, 0.9), (11.0, None, 0.9), (12.0, None, None), (40.0, 60.0, 0.4), (40.0, 20.0, None)],
 )
-def test_leases_last_as_long_as_clocks_keep_to_what_nodes_expect(
+def test_lease_duration_is_checked_only_within_the_drift_bound(
     drift: float | None, bound: float | None, share: float | None
 ) -> None:
-    """Beyond that nothing is said of their time: 1 / 1.11 is just above nine tenths."""
+    """Beyond the bound, lease duration is not checked: 1 / 1.11 is just above nine tenths."""
     experiment = build_experiment({"cluster": "sim", "drift": drift, "drift-bound": bound})
     assert experiment.workload_options.lease_share == (None if share is None else pytest.approx(share))

@@ -1,4 +1,4 @@
-"""A store that cannot be written: the verdict is told first, then why it is not kept, and its exit code stands."""
+"""With a full disk, the verdict is still printed and determines the exit code."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SMALL = ("run", "--cluster", "sim", "--time-limit", "4", "--rate", "40", "--neme
 
 
 def fill(monkeypatch: pytest.MonkeyPatch, *files: str) -> None:
-    """From now on there is no room for files of these names."""
+    """From now on writing files with these names fails as on a full disk."""
     real = Path.write_bytes
 
     def write_bytes(path: Path, data: bytes) -> int:
@@ -33,7 +33,7 @@ FOUND = ("--bug", "forget-vote", "--nemesis", "restart", "--nemesis-interval", "
 
 @pytest.mark.parametrize(("bug", "code"), [((), 0), (FOUND, 1)])
 @pytest.mark.parametrize("file", ["history.jsonl", "run.json", "verdict.json"])
-def test_a_run_that_has_no_room(
+def test_run_on_a_full_disk(
     file: str, bug: tuple[str, ...], code: int, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     fill(monkeypatch, file)
@@ -46,9 +46,7 @@ def test_a_run_that_has_no_room(
     assert not [*Path("results").rglob("*.part")]
 
 
-def test_a_stored_run_whose_new_verdict_has_no_room(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_check_on_a_full_disk(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*SMALL, "--seed", "1") == 0
     before = RunFolder(Path("results/runs/one")).verdict()
     fill(monkeypatch, "verdict.json")
@@ -57,9 +55,7 @@ def test_a_stored_run_whose_new_verdict_has_no_room(
     assert RunFolder(Path("results/runs/one")).verdict() == before
 
 
-def test_a_finding_of_a_search_that_has_no_room(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_explore_on_a_full_disk(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     fill(monkeypatch, "history.jsonl")
     search = ("explore", "--bug", "short-majority", "--seed", "1", "--runs", "40", "--jobs", "1", "--json")
     assert command(*search) == 1

@@ -1,4 +1,4 @@
-"""`raftstorm --help`, what a mistyped command is told, and that neither waits for what other commands import."""
+"""Tests `raftstorm --help` and the suggestions for mistyped commands."""
 
 from __future__ import annotations
 
@@ -45,6 +45,6 @@ def test_every_command_is_there_and_listed(name: str, capsys: pytest.CaptureFixt
         (["run", "--nodse", "3"], "--nodes"),
     ],
 )
-def test_the_nearest_name_is_told(arguments: list[str], hint: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_nearest_name_is_suggested(arguments: list[str], hint: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*arguments) == 3
     assert hint in capsys.readouterr().err

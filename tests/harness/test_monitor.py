@@ -1,4 +1,4 @@
-"""The monitor: when all nodes have caught up."""
+"""Tests how the monitor decides that all nodes have caught up."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Statuses:
 
 
 @pytest.mark.parametrize("clock", [None, 1_700_000_000_000_000_000])
-def test_a_node_need_not_tell_its_clocks(clock: int | None) -> None:
+def test_clock_readings_are_optional(clock: int | None) -> None:
     class OneStatus:
         async def status(self, world: Any, node: Any, *, timeout_s: float) -> Status:
             return Status(id=node.name, term=3, role="leader", leader=None, commit=9, applied=8, wall=clock, mono=clock)

@@ -1,4 +1,4 @@
-"""`--checker`: the example of docs/guides/adding-a-checker.md judges runs of the bundled workloads."""
+"""Tests `--checker` with the example from docs/guides/adding-a-checker.md."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def quick_reads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any
 
 
 def judged(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
-    """By checker, what it said."""
+    """Returns the results by checker name."""
     verdict = json.loads(capsys.readouterr().out.splitlines()[-1])
     return {result["checker"]: result for result in verdict["checkers"]}
 
@@ -58,9 +58,7 @@ def test_a_run_keeps_its_checker(quick_reads: Any, capsys: pytest.CaptureFixture
     assert len(judged(capsys)["quick-reads"]["anomalies"]) == found["quick-reads"]["operations"]
 
 
-def test_a_stored_run_is_judged_by_one_that_it_did_not_have(
-    quick_reads: Any, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_checker_can_be_added_to_a_stored_run(quick_reads: Any, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*RUN, "--json") == 0
     assert "quick-reads" not in judged(capsys)
     quick_reads.MOST_S = 0.0
@@ -76,7 +74,9 @@ def test_a_stored_run_is_judged_by_one_that_it_did_not_have(
         (["check", "history", "--checker", "quick-reads"], "--checker adds to the checkers of a run"),
     ],
 )
-def test_where_it_cannot_judge(arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unusable_checkers_are_rejected(
+    arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     Path("history").write_text("")
     assert command(*arguments) == 3
     assert sentence in capsys.readouterr().err

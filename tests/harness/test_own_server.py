@@ -1,5 +1,4 @@
-"""`--server`: what is refused, what a node then needs no more, and runs of a program that nodes do not have (on hosts:
-tests/harness/test_runs_on_hosts.py)."""
+"""Tests `--server`: validation, reduced prerequisites, and runs with an executable that the nodes lack."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ needs_etcd = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is no
     ],
     ids=["a system without one", "sim", "no file", "a folder", "no program"],
 )
-def test_what_cannot_work_is_refused(options: dict[str, str], sentence: str, tmp_path: Path) -> None:
+def test_invalid_use_is_rejected(options: dict[str, str], sentence: str, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.gz"
     archive.write_bytes(b"\x1f\x8b")
     with pytest.raises(BadInput) as told:
@@ -37,7 +36,7 @@ def test_what_cannot_work_is_refused(options: dict[str, str], sentence: str, tmp
     assert str(told.value).endswith(sentence)
 
 
-def test_nodes_need_what_a_run_does_not_bring() -> None:
+def test_a_supplied_server_is_not_a_prerequisite() -> None:
     system = plugins.load("system", "etcd")
     demands = {**system.demands(), "tar": "command -v tar"}
     assert list(required_packages(system, own_server=False)) == ["etcd-server"]
@@ -48,7 +47,7 @@ def test_nodes_need_what_a_run_does_not_bring() -> None:
 
 @needs_etcd
 def test_on_this_machine(tmp_path: Path) -> None:
-    """Where its path has all commands but etcd."""
+    """PATH contains every command except etcd."""
     commands = tmp_path / "bin"
     commands.mkdir()
     for folder in os.environ["PATH"].split(os.pathsep):
@@ -62,5 +61,5 @@ def test_on_this_machine(tmp_path: Path) -> None:
 @pytest.mark.docker
 @pytest.mark.usefixtures("node_image")
 def test_in_containers(tmp_path: Path, name: str) -> None:
-    """Those of the bundled node, which have no etcd."""
+    """The bundled node's image does not contain etcd."""
     check(tmp_path, ["--cluster", "docker", "--nodes", "2", "--name", name])

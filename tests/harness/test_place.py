@@ -1,4 +1,4 @@
-"""Which place a run takes where none was named."""
+"""Tests the automatic choice of a backend, and the checks before deployment."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ class Engine:
         pass
 
 
-def test_docker_where_an_engine_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_auto_uses_docker_if_available(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "connect", Engine)
     assert choose_backend(AUTO) == ("docker", "")
 
 
-def test_local_processes_where_none_does(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_auto_falls_back_to_local_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     def connect() -> None:
         raise CannotRun("No Docker engine answers at x: install one.")
 
@@ -37,7 +37,7 @@ def test_local_processes_where_none_does(monkeypatch: pytest.MonkeyPatch) -> Non
     assert choose_backend("nonsense") == ("nonsense", "")
 
 
-def test_faults_that_take_limits_where_the_engine_has_none() -> None:
+def test_limit_faults_are_rejected_without_engine_support() -> None:
     """They are refused before anything is made, with what to ask for instead."""
     client: Any = SimpleNamespace(info=lambda: {"CpuCfsQuota": False, "MemoryLimit": False})
     _check_limits(("kill", "pause"), client)

@@ -1,4 +1,4 @@
-"""What is shown while a run goes on, without a terminal and with one."""
+"""Tests the progress display, with and without a terminal."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_plain_lines_come_with_phases_and_every_few_seconds(progress: Progress, 
     assert lines[1] == "main 5 s, 25 s to go | 10 ops/s | ok 51 fail 0 info 0 | leader n2 in term 3 | faults: none"
 
 
-def test_a_reader_that_goes_away_ends_no_run(progress: Progress) -> None:
+def test_a_broken_pipe_does_not_end_the_run(progress: Progress) -> None:
     reading, writing = os.pipe()
     survived = False
     with suppress(BrokenPipeError), os.fdopen(writing, "w") as pipe:  # closing it writes what it still holds
@@ -70,7 +70,7 @@ def test_a_reader_that_goes_away_ends_no_run(progress: Progress) -> None:
     assert survived
 
 
-def test_faults_in_force(progress: Progress) -> None:
+def test_active_faults(progress: Progress) -> None:
     progress.observe(event())
     progress.observe(fault("begin"))
     assert "faults: kill leader" in progress.line()
@@ -78,7 +78,7 @@ def test_faults_in_force(progress: Progress) -> None:
     assert "faults: none" in progress.line()
 
 
-def test_before_operations_there_is_the_phase_and_what_it_is_at(progress: Progress) -> None:
+def test_only_the_phase_is_shown_before_the_first_operation(progress: Progress) -> None:
     progress.begin("node image")
     progress.note("Step 3/9")
     assert progress.line() == "node image 0 s | Step 3/9"
@@ -93,7 +93,7 @@ def test_the_panel_shows_the_same(progress: Progress) -> None:
     assert all(word in shown for word in ("main", "30 s to go", "info 1", "n2 in term 3"))
 
 
-def test_where_no_client_runs_there_is_no_rate_and_no_leader(progress: Progress) -> None:
+def test_rate_and_leader_are_hidden_outside_client_phases(progress: Progress) -> None:
     progress.observe(event())
     progress.begin("judging")
     said = StringIO()

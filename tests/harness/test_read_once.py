@@ -1,5 +1,4 @@
-"""A command opens each file that it is given once. So pipes will do, as in `--schedule <(...)`, though they are empty
-when they are read again; and a file may change while a series of runs goes on."""
+"""Each input file is opened only once, so it may be a pipe or change during a series of runs."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ SCHEDULE = '[[fault]]\nat = 1\nfor = 1\nkind = "kill"\nnodes = ["{}"]\n'
 
 @contextmanager
 def pipe(text: str) -> Iterator[str]:
-    """The path of one that holds this text, and that nobody writes to any more."""
+    """Returns the path of a closed pipe that contains the text."""
     reading, writing = os.pipe()
     os.write(writing, text.encode())
     os.close(writing)
@@ -31,7 +30,7 @@ def pipe(text: str) -> Iterator[str]:
 
 @contextmanager
 def silent_port() -> Iterator[int]:
-    """One of this machine that is taken, and where nobody listens."""
+    """Reserves a local port without listening on it."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         yield taken.getsockname()[1]
@@ -52,7 +51,7 @@ def test_a_series_has_its_options_and_its_schedule_from_pipes(capsys: pytest.Cap
 
 @pytest.mark.parametrize("arguments", [("run", "--cluster", "ssh", "--name", "x"), ("clean",)], ids=["run", "clean"])
 def test_hosts_come_from_a_pipe(arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
-    """Up to where they are dialled."""
+    """The run gets as far as connecting to the hosts."""
     key = Path("id").absolute()
     key.write_text(private_text(generate()))
     with ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""While a run is judged, its display goes on, and tells how many keys are done."""
+"""The display keeps updating while a run is checked."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstorm.harness.run.redrawn import redrawn
 
 
 class Shown(PlainDisplay):
-    """`lines` that are told, each at once; `twice` is set as soon as there are two."""
+    """Collects printed `lines`; `twice` is set as soon as there are two."""
 
     def __init__(self, progress: Progress) -> None:
         super().__init__(progress, Console(file=io.StringIO()))
@@ -27,7 +27,7 @@ class Shown(PlainDisplay):
             self.twice.set()
 
 
-def test_judging_tells_how_far_it_is() -> None:
+def test_checking_shows_key_progress() -> None:
     progress = Progress(ok=7)
     progress.begin("judging")
     shown = Shown(progress)

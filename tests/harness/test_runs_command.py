@@ -1,4 +1,4 @@
-"""`raftstorm runs`: the list, and which runs are in it."""
+"""Tests the listing and filters of `raftstorm runs`."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ def test_filters(root: Path, asked: tuple[str, ...], found: str, capsys: pytest.
     assert "".join(row["run"] for row in json.loads(capsys.readouterr().out)) == found
 
 
-def test_nothing_fits(root: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_match(root: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("runs", "nowhere", "--results", str(root)) == 0
     assert "No run in" in capsys.readouterr().out
     assert command("runs", "--verdict", "wrong", "--results", str(root)) == 3
     assert command("runs", "--since", "yesterday", "--results", str(root)) == 3
 
 
-def test_where_no_index_can_be_kept(
+def test_listing_works_without_a_writable_index(
     root: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """As on a full disk."""

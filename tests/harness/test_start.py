@@ -1,4 +1,4 @@
-"""Judging a short history takes milliseconds: what only other work needs is not imported for it."""
+"""Checking a short history must not import modules that only other commands need."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FOR_OTHER_WORK = (
 
 
 @pytest.mark.parametrize(("text", "model"), [(EDN, "register"), (KV, "kv"), (OURS, "cas-register")])
-def test_a_short_history_is_judged_with_little(text: str, model: str, tmp_path: Path) -> None:
+def test_a_short_check_imports_few_modules(text: str, model: str, tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_text(text)
     loaded = loaded_by("check", str(path), "--model", model)

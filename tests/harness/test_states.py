@@ -1,4 +1,4 @@
-"""Members side by side at the end of a run: what proves that they differ, and what proves nothing."""
+"""Tests the comparison of members' final states."""
 
 from __future__ import annotations
 
@@ -45,14 +45,14 @@ def test_only_the_same_index_can_be_compared(
     assert says in " ".join([result.reason or "", *(anomaly.text for anomaly in result.anomalies)])
 
 
-def test_what_is_the_same_is_not_named() -> None:
+def test_equal_fields_are_not_reported() -> None:
     told = [{"the log": Held(9, {"values": "5f", "objects": objects})} for objects in ("08", "77", "08")]
     [anomaly] = compare_states({node.name: state for node, state in zip(NODES, told, strict=True)}).anomalies
     assert anomaly.text.endswith("held different things: n1, n3 have objects 08; n2 has objects 77")
 
 
 class Settling:
-    """A system whose last node gets there after a while."""
+    """A system whose last node catches up after a delay."""
 
     def __init__(self, after_s: float) -> None:
         self._after_ns = int(after_s * 1e9)
@@ -63,7 +63,7 @@ class Settling:
 
 
 @pytest.mark.parametrize(("after_s", "verdict"), [(1.0, Verdict.VALID), (2 * CONVERGENCE_TIMEOUT_S, Verdict.UNKNOWN)])
-def test_members_have_time_to_get_there(after_s: float, verdict: Verdict) -> None:
+def test_members_get_time_to_converge(after_s: float, verdict: Verdict) -> None:
     world = VirtualWorld()
     states = world.run(collect_final_states(world, Settling(after_s), NODES))
     assert compare_states(states).verdict is verdict
@@ -71,7 +71,7 @@ def test_members_have_time_to_get_there(after_s: float, verdict: Verdict) -> Non
 
 
 class Silent:
-    """Nodes answer that they have nothing to tell, or nothing at all."""
+    """A system whose nodes return an empty state or do not respond."""
 
     def __init__(self, *answers: Mapping[str, Held] | None) -> None:
         self._answers = dict(zip((node.name for node in NODES), answers, strict=True))
@@ -84,7 +84,7 @@ class Silent:
     ("answers", "compared"),
     [(({}, {}, {}), False), (({}, None, {}), False), ((None, None, None), True), (({}, held(9, 5), {}), True)],
 )
-def test_where_nobody_has_anything_to_tell_nothing_is_compared(answers: Any, compared: bool) -> None:
+def test_empty_responses_are_not_compared(answers: Any, compared: bool) -> None:
     world = VirtualWorld()
     states = world.run(collect_final_states(world, Silent(*answers), NODES))
     assert (states is not None) is compared

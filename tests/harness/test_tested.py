@@ -1,4 +1,4 @@
-"""What a run notes of the sources that it has under test."""
+"""Tests how a run records the git state of the sources under test."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def of(folder: Path) -> Revision:
     return what_is_tested(Experiment(node_source=str(folder)))
 
 
-def test_a_commit_its_branch_and_whether_somebody_changed_it(node: Path) -> None:
+def test_commit_branch_and_dirty_state(node: Path) -> None:
     commit = git(node, "rev-parse", "HEAD")
     sources = git(node, "rev-parse", "HEAD:our_raft")
     clean = Revision(commit=commit, sources=sources, branch="main", clean=True, raftstorm=version("raftstorm"))
@@ -48,7 +48,7 @@ def test_a_commit_its_branch_and_whether_somebody_changed_it(node: Path) -> None
     assert of(node).clean is False
 
 
-def test_a_commit_beside_the_sources_makes_no_other_version(node: Path) -> None:
+def test_unrelated_commits_keep_the_source_hash(node: Path) -> None:
     first = of(node)
     (node.parent / "notes.txt").write_text("beside it")
     git(node.parent, "add", ".")
@@ -63,11 +63,11 @@ def test_a_commit_without_a_branch(node: Path) -> None:
     assert (of(node).branch, of(node).clean) == (None, True)
 
 
-def test_sources_that_nobody_keeps_with_git(node: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_sources_outside_git(node: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     (node.parent / "installed").mkdir()
     for folder in (tmp_path_factory.mktemp("elsewhere"), node.parent / "installed"):
         assert of(folder) == Revision(raftstorm=version("raftstorm"))
 
 
-def test_a_foreign_system_has_no_sources_here() -> None:
+def test_an_external_system_has_no_commit() -> None:
     assert what_is_tested(Experiment(system="etcd")) == Revision(system="etcd", raftstorm=version("raftstorm"))

@@ -1,4 +1,4 @@
-"""The line for whoever waits: there on a terminal, gone at the end, and not there for what is quick."""
+"""The status line appears for slow work and is erased afterwards."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstorm.harness.run.checking.budgets import budgets
 
 
 class Stream(io.StringIO):
-    """`written` is set as soon as something is."""
+    """`written` is set at the first write."""
 
     def __init__(self, terminal: bool) -> None:
         super().__init__()
@@ -30,7 +30,7 @@ class Stream(io.StringIO):
 @pytest.mark.parametrize(
     ("terminal", "line"), [(True, "\rjudging: 0 s, 3 of 3 keys\x1b[K"), (False, "judging: 0 s, 3")]
 )
-def test_who_waits_is_told(terminal: bool, line: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_work_shows_progress(terminal: bool, line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "ON_TERMINAL_S", (0.0, 60.0))
     monkeypatch.setattr(module, "ELSEWHERE_S", (0.0, 60.0))
     with budgets(60, 3) as budget:
@@ -42,7 +42,7 @@ def test_who_waits_is_told(terminal: bool, line: str, monkeypatch: pytest.Monkey
     assert stream.getvalue().endswith("\r\x1b[K" if terminal else "keys\n")
 
 
-def test_what_is_quick_says_nothing() -> None:
+def test_quick_work_prints_nothing() -> None:
     stream = Stream(True)
     with waiting("judging", stream):
         pass

@@ -101,6 +101,8 @@ class Coordinator:
         """Scheduled faults that were skipped while the user had them switched off. Their ends are skipped too."""
         self._rate_overridden = False
         """True while the schedule has changed the request rate from its configured value."""
+        self.manual_requests: dict[str, Mapping[str, Any] | None] = {}
+        """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
         self._workload_mix = WorkloadMix(plan.workloads, experiment, plan.script)
         self._commands: Queue[Any] = Queue(environment.world)
         self._nemesis = Nemesis(
@@ -127,7 +129,7 @@ class Coordinator:
             manual_faults,
             [node.name for node in environment.nodes],
             self._monitor,
-            put=self._commands.put,
+            put=self._put_manual,
             give_up=self._nemesis.give_up,
             finish=self._finish,
             load=self._experiment.rate or None,
@@ -200,6 +202,11 @@ class Coordinator:
             await nemesis_task
             if self.steering is not None:
                 self.steering.over()
+
+    def _put_manual(self, command: Command) -> None:
+        if isinstance(command, Begin):
+            self.manual_requests[command.fault] = command.exact
+        self._commands.put(command)
 
     def _put_scheduled(self, command: Command) -> None:
         disabled = self.steering is not None and not self.steering.drawn

@@ -1,4 +1,4 @@
-"""The interpreter, in the virtual world: what is recorded, who takes over from whom, and how a run ends."""
+"""Tests what the interpreter records, how it retires processes and how it stops, in virtual time."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Scripted:
 
 
 class Lab:
-    """One interpreter in a virtual world, and all that came of it."""
+    """One interpreter in a virtual world, and its recorded results."""
 
     def __init__(
         self, path: Path, behaviour: Behaviour, *, concurrency: int = 1, seed: int = 0, nemesis: bool = False
@@ -128,7 +128,7 @@ def test_a_completion_without_a_value_has_that_of_its_invocation(tmp_path: Path)
         ),
     ],
 )
-def test_who_takes_over(completion: Completion, processes: list[int], notes: list[str], tmp_path: Path) -> None:
+def test_process_retirement(completion: Completion, processes: list[int], notes: list[str], tmp_path: Path) -> None:
     lab = Lab(tmp_path, after(1, completion), concurrency=2)
     events = lab.run(gen.reserve((1, gen.limit(3, WRITES)), None))
     assert [event.process for event in events if event.type is EventType.INVOKE] == processes
@@ -151,7 +151,7 @@ def test_a_client_that_raises(f: str, outcome: EventType, tmp_path: Path) -> Non
     assert lab.logged == [f"process {process} raised in {f} of k: not my day" for process in (0, 1)]
 
 
-def test_processes_clients_and_keys_go_on_from_run_to_run(tmp_path: Path) -> None:
+def test_processes_clients_and_keys_persist_across_runs(tmp_path: Path) -> None:
     lab = Lab(tmp_path, after(1, INFO), concurrency=2)
     events = lab.run(gen.limit(2, WRITES), gen.limit(2, gen.repeat({"f": "write", "key": "j", "value": 2})))
     assert sorted(event.process for event in events if event.type is EventType.INVOKE) == [0, 1, 2, 3]
@@ -164,7 +164,7 @@ def test_a_client_lives_from_run_to_run(tmp_path: Path) -> None:
     assert lab.notes == ["open 0", "close 0"]
 
 
-def test_a_time_limit_ends_issuing_and_what_is_in_flight_is_awaited(tmp_path: Path) -> None:
+def test_time_limit_stops_issuing_and_awaits_pending_operations(tmp_path: Path) -> None:
     events = Lab(tmp_path, after(1.5, OK)).run(gen.time_limit(2, WRITES))
     assert rows(events) == [
         (0.0, 0, "invoke", "write"),
@@ -175,7 +175,7 @@ def test_a_time_limit_ends_issuing_and_what_is_in_flight_is_awaited(tmp_path: Pa
 
 
 @pytest.mark.parametrize(("f", "outcome"), [("read", "fail"), ("write", "info")])
-def test_what_is_still_in_flight_after_the_call_timeout_is_given_up(f: str, outcome: str, tmp_path: Path) -> None:
+def test_pending_operations_are_abandoned_after_the_call_timeout(f: str, outcome: str, tmp_path: Path) -> None:
     """The second run begins with the next process, and hears nothing of the first's answer, which comes at 5 s."""
     lab = Lab(tmp_path, after(5, OK))
     events = lab.run({"f": f, "key": "k", "value": None}, gen.limit(1, gen.delay(9, WRITES)))
@@ -207,7 +207,7 @@ def test_stop_issues_nothing_more_and_drains(tmp_path: Path) -> None:
     assert events[-2][0] == 3.0
 
 
-def test_stop_before_the_first_run_is_heard_there(tmp_path: Path) -> None:
+def test_stop_before_the_first_run_applies_to_it(tmp_path: Path) -> None:
     lab = Lab(tmp_path, after(1, OK))
     lab.interpreter.stop()
     assert rows(lab.run(READS, gen.limit(1, WRITES))) == [(0.0, 0, "invoke", "write"), (1.0, 0, "ok", "write")]
@@ -230,7 +230,7 @@ def test_phases_wait_for_each_other(tmp_path: Path) -> None:
     assert [(time, f) for time, _, kind, f in rows(events) if kind == "invoke"] == [(0, "write")] * 3 + [(1, "read")]
 
 
-def test_a_generator_that_waits_for_what_cannot_come_is_told(tmp_path: Path) -> None:
+def test_a_stuck_generator_raises(tmp_path: Path) -> None:
     class Never:
         def next(self, context: gen.Context) -> gen.Step:
             return gen.PENDING

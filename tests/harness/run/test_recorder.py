@@ -1,4 +1,4 @@
-"""The recorder: one order, on disk before `record` returns, and never a line after a broken one."""
+"""The recorder orders events, writes them before returning, and never appends after a broken line."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_observers_see_each_event_after_it_was_written(tmp_path: Path) -> None:
     assert seen == [(events[0], 1), (events[1], 2)]
 
 
-def test_a_history_is_never_written_over(tmp_path: Path) -> None:
+def test_a_history_is_never_overwritten(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     path.write_bytes(b"older\n")
     with pytest.raises(CannotRun, match="File exists"):
@@ -44,7 +44,7 @@ def test_a_history_is_never_written_over(tmp_path: Path) -> None:
     assert path.read_bytes() == b"older\n"
 
 
-def test_a_folder_that_is_not_there_is_said(tmp_path: Path) -> None:
+def test_a_missing_directory_is_reported(tmp_path: Path) -> None:
     with pytest.raises(CannotRun, match=r"The history .*history\.jsonl cannot be created: No such file"):
         Recorder(tmp_path / "nowhere" / "history.jsonl", lambda: 0)
 

@@ -1,4 +1,4 @@
-"""A schedule that does not fit is told of before anything is started; a run is written as one that does."""
+"""Tests `run --schedule` validation and the export by `raftstorm schedule`."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def record(run: dict[str, Any], events: list[dict[str, Any]]) -> None:
         ),
     ],
 )
-def test_a_schedule_that_does_not_fit(
+def test_an_invalid_schedule_is_rejected(
     text: str, options: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     Path("s.toml").write_text(f"[[fault]]\nat = 1\nfor = 2\n{text}\n")
@@ -74,12 +74,12 @@ def test_a_schedule_that_does_not_fit(
     assert not Path("results").exists()
 
 
-def test_the_faults_asked_for_are_those_of_the_schedule() -> None:
+def test_the_schedule_determines_the_fault_kinds() -> None:
     Path("s.toml").write_text('[[fault]]\nat = 1\nfor = 2\nkind = "kill"\nvariant = "all"\n')
     assert build_experiment({"schedule": "s.toml", "nemesis": "clock,pause"}).nemesis == ("kill",)
 
 
-def test_a_run_becomes_a_schedule_that_fits() -> None:
+def test_an_exported_schedule_is_valid() -> None:
     record(RUN, EVENTS)
     assert command("schedule", "made", "--operations", "--out", "s.toml") == 0
     text = Path("s.toml").read_text().splitlines()
@@ -113,7 +113,7 @@ def test_a_run_without_faults_says_so(capsys: pytest.CaptureFixture[str]) -> Non
     assert "No fault took effect in made, so there is nothing to write" in capsys.readouterr().err
 
 
-def test_the_example_of_the_documentation_fits() -> None:
+def test_the_documented_example_is_valid() -> None:
     text = (manual_page("schedules.md")).read_text()
     Path("s.toml").write_text(text.split("```toml\n")[1].split("```")[0])
     script = read_plan({"schedule": "s.toml"}).script

@@ -1,4 +1,4 @@
-"""Scripts out of TOML: what fits, and one sentence with the place for each thing that does not."""
+"""Tests schedule parsing, and that each error names its position."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_commands_come_in_the_order_of_times_and_ends_before_begins(tmp_path: Pa
     ]
 
 
-def test_what_a_fault_may_hit_depends_on_all_nodes_there_are(tmp_path: Path) -> None:
+def test_target_limits_depend_on_the_cluster_size(tmp_path: Path) -> None:
     """A minority may be lost."""
     lost = fault('kind = "replace"\nnodes = ["n3"]')
     assert read(tmp_path, lost).faults == (ScriptedFault(1.0, 3.0, "replace", exact={"nodes": ["n3"]}),)
@@ -160,7 +160,7 @@ GOOD = fault('kind = "kill"\nnodes = ["n1"]')
         ('[[operation]]\nat = 30\nf = "read"\nprocess = 1', "it comes at 30 s, but the main phase ends at 30 s"),
     ],
 )
-def test_what_does_not_fit(text: str, sentence: str, tmp_path: Path) -> None:
+def test_invalid_schedules(text: str, sentence: str, tmp_path: Path) -> None:
     with pytest.raises(BadInput) as caught:
         read(tmp_path, text)
     said = str(caught.value)
@@ -170,12 +170,12 @@ def test_what_does_not_fit(text: str, sentence: str, tmp_path: Path) -> None:
     assert "\n" not in said
 
 
-def test_one_after_the_other_on_one_node_fits(tmp_path: Path) -> None:
+def test_consecutive_faults_on_one_node_are_allowed(tmp_path: Path) -> None:
     text = GOOD + '[[fault]]\nat = 3\nfor = 2\nkind = "pause"\nnodes = ["n1"]'
     assert len(read(tmp_path, text).faults) == 2
 
 
-def test_what_may_overlap(tmp_path: Path) -> None:
+def test_allowed_overlaps(tmp_path: Path) -> None:
     """Other nodes, kinds that are not exclusive, and variants, which look for free nodes themselves."""
     others = [
         'kind = "pause"\nnodes = ["n2"]',
@@ -186,7 +186,7 @@ def test_what_may_overlap(tmp_path: Path) -> None:
     assert len(read(tmp_path, GOOD + "".join(map(fault, others))).faults) == 5
 
 
-def test_a_file_that_is_not_there() -> None:
+def test_missing_file() -> None:
     with pytest.raises(BadInput, match="cannot be read: No such file"):
         read_script("/nowhere/s.toml", BOUNDS)
 

@@ -1,4 +1,4 @@
-"""Round trips in virtual time: a run with drawn faults and made-up operations, as a script, and played again."""
+"""Round trips in virtual time: a random run is exported as a script and run again."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def play(folder: Path, seed: int, script: Script | None = None) -> Played:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_what_was_drawn_is_played_again_exactly(seed: int, tmp_path: Path) -> None:
+def test_a_random_run_is_replayed_exactly(seed: int, tmp_path: Path) -> None:
     first = play(tmp_path, seed).script()
     assert {fault.kind for fault in first.faults} == set(KINDS)
     file = tmp_path / "schedule.toml"
@@ -145,7 +145,7 @@ BEGUN = nemesis(0, EventType.OK, "begin", 2.5)
 HELD = {"nodes": ["n2"]}
 
 
-def test_a_fault_holds_from_its_proof_to_its_end() -> None:
+def test_a_fault_lasts_from_verification_to_its_end() -> None:
     asked, ended = nemesis(0, EventType.INVOKE, "begin", 2.0), nemesis(2, EventType.INVOKE, "end", 4.0)
     assert replay(asked, BEGUN, ended) == [(1.5, 3.0, "kill", HELD)]
 
@@ -164,7 +164,7 @@ def test_a_fault_that_never_ends_ends_with_the_main_phase() -> None:
         nemesis(0, EventType.OK, "begin", 11.0),
     ],
 )
-def test_what_did_not_hold_in_the_main_phase_is_left_out(event: Event) -> None:
+def test_ineffective_faults_are_omitted(event: Event) -> None:
     assert replay(event) == []
 
 
@@ -173,6 +173,6 @@ def test_a_kind_that_is_not_installed() -> None:
         replay(nemesis(0, EventType.OK, "begin", 2.5, f="earthquake"))
 
 
-def test_a_begin_that_does_not_say_what_it_hit() -> None:
+def test_a_begin_event_without_targets() -> None:
     with pytest.raises(BadInput, match="Event 0 does not say what the partition hit"):
         replay(nemesis(0, EventType.OK, "begin", 2.5, f="partition"))

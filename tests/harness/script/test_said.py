@@ -1,4 +1,4 @@
-"""Loads and notes in schedules, and roles in the place of nodes."""
+"""Tests load changes, notes and roles in schedules."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ text = "the second \\"election\\" is faster"
 """
 
 
-def test_they_are_read_in_the_order_of_times_and_written_as_they_were(tmp_path: Path) -> None:
+def test_commands_are_sorted_and_round_trip(tmp_path: Path) -> None:
     (tmp_path / "story.toml").write_text(TEXT)
     script = read_script(str(tmp_path / "story.toml"), BOUNDS)
     assert [said.command for said in script.timed_commands] == [
@@ -57,7 +57,7 @@ def test_they_are_read_in_the_order_of_times_and_written_as_they_were(tmp_path: 
         ("[[fault]]\nat = 1\nfor = 2\nkind = 'kill'\nnodes = ['follower-3']", "there is no node 'follower-3'"),
     ],
 )
-def test_what_does_not_fit(tmp_path: Path, text: str, message: str) -> None:
+def test_invalid_tables(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "story.toml").write_text(text)
     with pytest.raises(BadInput, match=message):
         read_script(str(tmp_path / "story.toml"), BOUNDS)
