@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
 
 import msgspec
+
+NOT_PROVEN: Final = "no anomaly found, not proven"
+"""Qualifies a valid verdict if a checker's `details["proven"]` is false."""
 
 
 class Verdict(StrEnum):

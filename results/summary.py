@@ -54,7 +54,9 @@ def _headline(verdict: Mapping[str, Any]) -> str:
     early = interrupted_words(verdict.get("interrupted"))
     run = verdict.get("run") or verdict.get("source")
     judged = f", {plain(verdict['format'], 40)} judged as {plain(verdict['model'], 40)}" if verdict.get("model") else ""
-    return f"{symbol} {word.upper()}{f', {early}' if early else ''}{seed}{f': {plain(run)}' if run else ''}{judged}"
+    caveat = f" ({plain(verdict['caveat'], 80)})" if verdict.get("caveat") and word == Verdict.VALID else ""
+    status = f"{symbol} {word.upper()}{caveat}"
+    return f"{status}{f', {early}' if early else ''}{seed}{f': {plain(run)}' if run else ''}{judged}"
 
 
 def _why_invalid(verdict: Mapping[str, Any], columns: int) -> list[str]:
@@ -107,7 +109,7 @@ def _why(result: Mapping[str, Any]) -> str:
     if result.get("verdict") == Verdict.INVALID and anomalies:
         kinds = dict.fromkeys(plain(anomaly.get("kind"), 40) for anomaly in anomalies)
         promised = mapping(result.get("details")).get("promised")
-        level = f", held against {plain(promised, 60)}" if isinstance(promised, str) else ""
+        level = f", checked against {plain(promised, 60)}" if isinstance(promised, str) else ""
         return f"{len(anomalies)} x {', '.join(kinds)}{level}"
     return plain(result.get("reason") or result.get("algorithm") or "", 300)
 

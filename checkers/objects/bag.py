@@ -19,10 +19,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.models.containers import ADDS, asks_for_absence
+from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence
 from raftstorm.checkers.objects.lives import NEVER, Lives
 from raftstorm.checkers.objects.moments import Dues, choose, hasten, never_empty
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, once
+from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
 
 NAME: Final = "elements one by one, log-linear"
 
@@ -30,7 +30,7 @@ NAME: Final = "elements one by one, log-linear"
 def decide(actions: Sequence[Action]) -> Outcome:
     """Raises OutOfReach."""
     one = len({a.call.input if a.call.f in ADDS else a.call.output for a in actions}) == 1
-    if one and not any(asks_for_absence(action.call) for action in actions):
+    if one and not any(action.call.f == DRAIN or asks_for_absence(action.call) for action in actions):
         return _counted(actions)
     lives = Lives(actions)
     if lives.wrong is not None:
@@ -65,4 +65,4 @@ def _witness(lives: Lives) -> list[Action]:
         if life.take is not None:
             found.append((max(added, life.taken_from), place, 1, life.take))
     found.sort(key=lambda each: each[:3])
-    return once(each[3] for each in found)
+    return [each[3] for each in found]

@@ -9,8 +9,10 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import MODELS, Action, Model, State
+from raftstorm.checkers.models.containers import Container
 from raftstorm.checkers.models.counters import Counter
 from raftstorm.checkers.objects import bag, fifo, fifo_pairs, greedy, lifo, lifo_depth, membership, sums
+from raftstorm.checkers.objects.drains import search_queue
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach, merged
 from raftstorm.checkers.objects.search import search
 
@@ -97,7 +99,7 @@ def _decide_thoroughly(model: Model, part: Sequence[Action], budget: Budget, why
             return Decision(thorough.decide(part, budget), thorough.name, why)
         except OutOfReach as more:
             why = str(more)
-    return Decision(search(model, part, budget), SEARCH, why)
+    return Decision((search_queue if isinstance(model, Container) else search)(model, part, budget), SEARCH, why)
 
 
 def _all_linearizable(decisions: Sequence[Decision]) -> Decision:

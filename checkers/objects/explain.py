@@ -23,6 +23,7 @@ description is general: these operations, at these times, cannot be put in any o
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import cast
@@ -138,14 +139,16 @@ class _Case(Case[Action]):
         return "taken-twice", f"{told}, though it was added {at_most(times)}", others
 
     def _too_often(self) -> Story | None:
-        taken = [element for action in self.core if action.call.f not in ADDS for element in mentioned(action.call)]
-        if len(self.core) < 2 or len(taken) < len(self.core) or len(set(taken)) > 1:
+        if len(self.core) < 2 or any(action.call.f in ADDS for action in self.core):
             return None
-        times = sum(action.call.f in ADDS and action.call.input == taken[0] for action in self.shrunk.context)
-        if times >= len(self.core):
-            return None
-        told = together([words.did(self.op(action)) for action in self.core])
-        return "taken-twice", f"{told}, though it was added {at_most(times)}", ()
+        taken = Counter(element for action in self.core for element in set(mentioned(action.call)))
+        added = Counter(action.call.input for action in self.shrunk.context if action.call.f in ADDS)
+        for element, times in taken.items():
+            if added[element] < times == len(self.core):
+                told = together([words.did(self.op(action)) for action in self.core])
+                subject = _shown(element) if len(taken) > 1 else "it"
+                return "taken-twice", f"{told}, though {subject} was added {at_most(added[element])}", ()
+        return None
 
     def _visits(self) -> list[_Visit]:
         visits: dict[Value, _Visit] = {}

@@ -55,7 +55,7 @@ NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeia
 
 def decide(actions: Sequence[Action]) -> Outcome:
     """Raises OutOfReach."""
-    lives = Lives(actions)
+    lives = Lives(actions, ordered_drains=True)
     return lives.wrong or _lost(lives) or _circle(lives) or Linearizable(_witness(lives))
 
 
@@ -80,13 +80,13 @@ def _dues(lives: Lives, open_ended: Iterable[Life]) -> dict[object, Due]:
     closed = sorted((life for life in lives if life.taken_by < NEVER), key=lambda life: life.added_from)
     first: list[Life | None] = [None]
     for life in reversed(closed):
-        first.append(life if first[-1] is None or life.due < first[-1].due else first[-1])
+        first.append(life if first[-1] is None or life.taken_by < first[-1].taken_by else first[-1])
     first.reverse()
     starts = [life.added_from for life in closed]
     found: dict[object, Due] = {}
     for life in open_ended:
         if (later := first[bisect_left(starts, life.added_by)]) is not None:
-            found[life.element] = later.due, later.actions()
+            found[life.element] = later.taken_by, [*later.actions(), *later.because]
     return found
 
 
@@ -122,7 +122,7 @@ def _witness(lives: Lives) -> list[Action]:
                 taken = max(taken, added, life.taken_from)
                 found.append((taken, place, 1, life.take))
     found.sort(key=lambda each: each[:3])
-    return once(each[3] for each in found)
+    return [each[3] for each in found]
 
 
 def _in_order(members: Sequence[Life]) -> list[Life]:
@@ -131,8 +131,8 @@ def _in_order(members: Sequence[Life]) -> list[Life]:
     starts = [life.added_from for life in by_added]
     first = [NEVER, *accumulate((life.taken_by for life in reversed(by_added)), min)]
 
-    def due(life: Life) -> tuple[int, int]:
+    def due(life: Life) -> tuple[int, int, int]:
         later = len(starts) - bisect_left(starts, life.added_by)
-        return min(life.taken_by, first[later]), life.added_by
+        return min(life.taken_by, first[later]), life.added_by, life.rank
 
     return sorted(members, key=due)

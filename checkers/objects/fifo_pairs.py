@@ -27,19 +27,21 @@ element that would otherwise be in the way; of several the first invoked can do 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, found_empty, mentioned
+from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned
 from raftstorm.checkers.objects.lives import NEVER
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach
 
 NAME: Final = "pairs of additions and takings"
 STEPS_BETWEEN_LOOKS: Final = 512
 """Between checks of the time budget."""
+EMPTY: Final = -2
+"""The element number of a dequeue that found the queue empty."""
 
 Path: TypeAlias = "tuple[Path, int, Sequence[int], Action] | None"
 """The path before, then the moment of a taking, the additions that it takes, and the taking itself."""
@@ -53,12 +55,12 @@ class Row:
         self.begin = [action.invoked for action in actions]
         self.end = [action.returned if action.certain else NEVER for action in actions]
         self.element = elements
-        self._places: dict[int, list[int]] = {}
+        self.positions: dict[int, list[int]] = {}
         for at, element in enumerate(elements):
-            self._places.setdefault(element, []).append(at)
+            self.positions.setdefault(element, []).append(at)
         self._first_end = {
             element: list(accumulate((self.end[at] for at in reversed(places)), min))[::-1]
-            for element, places in self._places.items()
+            for element, places in self.positions.items()
             if len(places) > 1
         }
 
@@ -92,7 +94,7 @@ class Row:
         ends = self._first_end.get(element)
         if ends is None:
             return NEVER
-        place = bisect_left(self._places[element], at)
+        place = bisect_left(self.positions[element], at)
         return ends[place] if place < len(ends) else NEVER
 
 
@@ -133,22 +135,14 @@ class Pairs:
         ordered = sorted(actions, key=lambda action: action.invoked)
         adds = [action for action in ordered if action.call.f in ADDS]
         self._adds = Row(adds, [numbers.setdefault(action.call.input, len(numbers)) for action in adds])
-        takes = [a for a in ordered if a.call.f not in ADDS and a.call.output is not UNKNOWN]
-        takes = [a for a in takes if a.certain or not found_empty(a.call)]
-        self._wanted = [tuple(numbers.get(element, -1) for element in mentioned(a.call)) for a in takes]
-        closing = [a.call.f == DRAIN or found_empty(a.call) for a in takes]
-        self._takes = Row(takes, [-2 if c else w[0] for w, c in zip(self._wanted, closing, strict=True)])
-        self._closings = [at for at, closes in enumerate(closing) if closes]
-        self._takers: dict[int, list[int]] = {}
-        """For each element, in order of invocation, the unknown takings that may take it; missing if a certain one
-        does."""
-        for at, wanted in enumerate(self._wanted):
-            for element in set(wanted):
-                self._takers.setdefault(element, []).append(at)
-        self._takers = {element: takers for element, takers in self._takers.items() if len(takers) > 1}
+        steps = [(action, *step) for action in ordered for step in _removals(action, numbers)]
+        self._takes = Row([action for action, _, _ in steps], [element for _, element, _ in steps])
+        self._follows = [follows for _, _, follows in steps]
+        """True for a step of a drain that has to wait for the step before it."""
+        self._in_drain = [action.certain and action.call.f == DRAIN for action, _, _ in steps]
+        self._closings = [at for at, element in enumerate(self._takes.element) if element == EMPTY]
+        self._drain_steps = _grouped([at for at, drain in enumerate(self._in_drain) if drain], self._takes.element)
         self._unknown = [a for a in ordered if a.call.output is UNKNOWN]
-        if any(a.call.f == DRAIN for a in self._unknown):
-            raise OutOfReach("an unknown drain took out nobody knows what")
         kept = {a.call.input for a in self._unknown} or {None}
         if len(kept) > 1:
             raise OutOfReach("unknown dequeues that are known not to have taken different elements")
@@ -201,12 +195,18 @@ class Pairs:
 
     def _moves(self, here: Situation) -> list[Move]:
         """One pair that can be made at once, or all possible ones."""
-        looks = self._looks(here)
-        if looks and looks[0].sure:
-            return looks[:1]
-        moves = self._pairs(here)
+        ready = [
+            at
+            for before, at in zip((-1, *here.takes), here.takes, strict=False)
+            if before != at - 1 or not self._follows[at]
+        ]
+        for at in ready:
+            taken = max(here.taken, self._takes.begin[at])
+            if self._takes.element[at] == EMPTY and taken < min(here.add_end, here.take_end):
+                return [Move(taken, True, NEVER, self._after(here, here.adds, at, (taken, taken), ()))]
+        moves = self._pairs(here, ready)
         looked_from = self._looked_from(here)
-        earliest = min([move.taken for move in (*moves, *looks)], default=NEVER)
+        earliest = min([move.taken for move in moves], default=NEVER)
         if here.unknown < len(self._unknown):
             earliest = min(earliest, max(here.taken, self._unknown[here.unknown].invoked))
         for move in moves:
@@ -215,7 +215,7 @@ class Pairs:
                 move.end <= looked_from or move.taken <= earliest or move.taken < min(after.add_end, after.take_end)
             ):
                 return [move]
-        return [*looks, *moves, *self._taken_unseen(here)]
+        return [*moves, *self._taken_unseen(here)]
 
     def _looked_from(self, here: Situation) -> int:
         """The first invocation among the remaining operations that found the queue empty."""
@@ -224,41 +224,7 @@ class Pairs:
         begin, element = self._takes.begin, self._takes.element
         place = bisect_left(self._closings, here.next_take)
         later = begin[self._closings[place]] if place < len(self._closings) else NEVER
-        return min([later, *(begin[at] for at in here.takes if element[at] == -2)])
-
-    def _looks(self, here: Situation) -> list[Move]:
-        found = []
-        for at in here.takes:
-            if self._takes.element[at] == -2:
-                ways = list(self._drained(here, at, 0, here.added, ()))
-                sure = len(ways) == 1 and ways[0][1] and self._takes.actions[at].certain
-                sure = sure and not any(self._rivals(here, at, element) for element in set(self._wanted[at]))
-                found += [Move(way.taken, sure, NEVER, way) for way, _ in ways]
-                if sure:
-                    return found[-1:]
-        return found
-
-    def _drained(
-        self, here: Situation, take: int, done: int, added: int, chosen: tuple[int, ...]
-    ) -> Iterator[tuple[Situation, bool]]:
-        """The situations after a taking that empties the queue; and whether the partners are known."""
-        wanted = self._wanted[take]
-        if done == len(wanted):
-            taken = max(here.taken, added, self._takes.begin[take])
-            if taken < here.add_end and taken < here.take_end:
-                yield self._after(here, here.adds, take, (taken, taken), chosen), True
-            return
-        own = [at for at in here.adds if self._adds.element[at] == wanted[done]]
-        if not own:
-            return
-        firsts, known = self._adds.firsts(own, added, here.next_add, wanted[done])
-        for add in firsts:
-            now = max(added, self._adds.begin[add])
-            rest = tuple(at for at in here.adds if at != add)
-            next_add, adds, add_end = self._adds.opened(here.next_add, rest, here.take_end)
-            there = here._replace(next_add=next_add, adds=adds, add_end=add_end)
-            for way, sure in self._drained(there, take, done + 1, now, (*chosen, add)):
-                yield way, sure and known
+        return min([later, *(begin[at] for at in here.takes if element[at] == EMPTY)])
 
     def _after(
         self, here: Situation, adds: tuple[int, ...], take: int, moment: tuple[int, int], chosen: tuple[int, ...]
@@ -269,14 +235,14 @@ class Pairs:
         left = here.left - action.certain
         return self._situated(here.next_add, adds, here.next_take, takes, here.unknown, *moment, left, path)
 
-    def _pairs(self, here: Situation) -> list[Move]:
-        adds, takes = _grouped(here.adds, self._adds.element), _grouped(here.takes, self._takes.element)
+    def _pairs(self, here: Situation, ready: Sequence[int]) -> list[Move]:
+        adds, takes = _grouped(here.adds, self._adds.element), _grouped(ready, self._takes.element)
         found = []
         for element, own in takes.items():
             if element in adds:
                 first_adds, one_add = self._adds.firsts(adds[element], here.added, here.next_add, element)
-                first_takes, one_take = self._takes.firsts(own, here.taken, here.next_take, element)
-                sure = one_add and one_take and not self._rivals(here, first_takes[0], element)
+                first_takes, one_take = self._first_takes(here, own, element)
+                sure = one_add and one_take
                 found += [
                     move
                     for add in first_adds
@@ -285,16 +251,22 @@ class Pairs:
                 ]
         return found
 
-    def _rivals(self, here: Situation, take: int, element: int) -> bool:
-        """Whether the first of this element may be for a drain, or has to be for another, and not for this taking."""
-        begin, end, wanted = self._takes.begin, self._takes.end, self._takes.element
-        for at in self._takers.get(element, ()):
-            if begin[at] >= end[take]:
-                return False
-            is_left = at != take and (at >= here.next_take or at in here.takes)
-            if is_left and (wanted[at] == -2 or (wanted[take] == -2 and end[at] < end[take])):
-                return True
-        return False
+    def _first_takes(self, here: Situation, ready: Sequence[int], element: int) -> tuple[list[int], bool]:
+        """Like Row.firsts, except that a step of a drain cannot swap with another removal of the same element."""
+        takes = self._takes
+        plain = [at for at in ready if not self._in_drain[at]]
+        firsts, forced = takes.firsts(plain, here.taken, here.next_take, element) if plain else ([], True)
+        firsts += [at for at in ready if self._in_drain[at]]
+        if not forced or len(firsts) > 1:
+            return firsts, False
+        rivals = self._drain_steps.get(element, ()) if plain else takes.positions[element]
+        for index in range(bisect_left(rivals, here.takes[0]), len(rivals)):
+            at = rivals[index]
+            if takes.begin[at] >= takes.end[firsts[0]]:
+                break
+            if takes.actions[at] is not takes.actions[firsts[0]] and (at >= here.next_take or at in here.takes):
+                return firsts, False
+        return firsts, True
 
     def _pair(self, here: Situation, add: int, take: int, sure: bool) -> Move | None:
         added = max(here.added, self._adds.begin[add])
@@ -310,6 +282,7 @@ class Pairs:
         if here.unknown == len(self._unknown):
             return
         action = self._unknown[here.unknown]
+        used = here.unknown + (action.call.f != DRAIN)  # a drain can remove any number of elements
         for element, own in _grouped(here.adds, self._adds.element).items():
             for add in self._adds.firsts(own, here.added, here.next_add, element)[0]:
                 added = max(here.added, self._adds.begin[add])
@@ -318,7 +291,7 @@ class Pairs:
                     continue
                 rest = tuple(at for at in here.adds if at != add)
                 path = (here.path, taken, (add,), action)
-                after = (here.next_take, here.takes, here.unknown + 1, added, taken, here.left, path)
+                after = (here.next_take, here.takes, used, added, taken, here.left, path)
                 yield Move(taken, False, NEVER, self._situated(here.next_add, rest, *after))
 
     def _witness(self, end: Situation) -> list[Action]:
@@ -335,13 +308,23 @@ class Pairs:
                 now = max(now, self._adds.begin[add])
                 found.append((now, at, place, self._adds.actions[add]))
             found.append((taken, at, len(adds), take))
-            now = taken if asks_for_absence(take.call) else now
+            now = now if adds else taken
             gone.update(adds)
         for add, action in enumerate(self._adds.actions):
             if add not in gone and action.certain:
                 found.append((max(end.added, action.invoked), len(steps), add, action))
         found.sort(key=lambda each: each[:3])
         return [action for *_, action in found]
+
+
+def _removals(action: Action, numbers: Mapping[object, int]) -> list[tuple[int, bool]]:
+    """Splits an action into dequeues: each one's element number or EMPTY, and whether it follows the previous one."""
+    if action.call.f in ADDS:
+        return []
+    elements = [numbers.get(element, -1) for element in mentioned(action.call)]
+    if action.certain and asks_for_absence(action.call):
+        elements.append(EMPTY)
+    return [(element, action.certain and at > 0) for at, element in enumerate(elements)]
 
 
 def _grouped(open_: Sequence[int], element: Sequence[int]) -> dict[int, list[int]]:

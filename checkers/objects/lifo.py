@@ -93,7 +93,7 @@ def _give_unknown_pops(lives: Lives, due: Mapping[object, int]) -> None:
     """To elements that had to go, in the order in which they had to."""
     going = sorted((lives.by_element[element] for element in due), key=lambda life: (due[life.element], life.added_by))
     for life, take in zip(going, lives.unknown_takes, strict=False):
-        life.taken(take, take.invoked, NEVER, NEVER)
+        life.taken(take, take.invoked, NEVER)
 
 
 def _dues(lives: Lives) -> Iterator[tuple[object, int]]:

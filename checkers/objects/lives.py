@@ -2,7 +2,7 @@
 
 Queues and stacks whose elements are all different can be looked at element by element: an element lives from one
 moment between `added_from` and `added_by` to one between `taken_from` and `taken_by`. Moments are counted in event
-indexes (times `scale`, see below); moment m is right after event m, so it is between an invocation i and a return r
+indexes; moment m is right after event m, so it is between an invocation i and a return r
 exactly if i <= m < r, and what is done by r is done before r. In between, at moments m with
 added_by <= m < taken_from, the element is certainly inside.
 
@@ -17,9 +17,10 @@ What is settled here, for every algorithm, and why it changes nothing:
 - Elements that nobody is known to have taken (`lost`) have no `taken_from`. An unknown taking may have taken them, or
   they are there to the end.
 
-A drain takes all elements at one moment. If no certain operation overlaps it, that is the same as one taking after
-another, oldest first, and then finding the queue empty; `scale` makes room for them between two events. Others must
-not come in between, so whatever has to be gone by a drain's takings is `due` when the drain begins.
+A drain is a loop of dequeues that ends by finding the queue empty. Each step gets the drain's whole interval, and their
+order is enforced by tightening bounds: the empty step begins no earlier than any of the removals, and in a FIFO queue
+all bounds are made monotonic along the drain. Any ordering that passes through a drain then follows from the bounds
+alone. An indeterminate drain is any number of indeterminate dequeues; a weakened one is a set of weakened dequeues.
 
 Where an element may have been added more than once, nobody knows which one was taken: OutOfReach.
 """
@@ -32,26 +33,26 @@ from typing import Final
 from raftstorm.checkers.canonical import from_canonical
 from raftstorm.checkers.linearizability import words
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, found_empty, mentioned, noticed
+from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned, noticed
 from raftstorm.checkers.objects.outcome import Contradiction, OutOfReach
 
 NEVER: Final = 1 << 80
-"""A moment after all others, also scaled."""
+"""A moment after all others."""
 
 
 class Life:
-    __slots__ = ("add", "added_by", "added_from", "because", "due", "element", "take", "taken_by", "taken_from")
+    __slots__ = ("add", "added_by", "added_from", "because", "element", "rank", "take", "taken_by", "taken_from")
 
-    def __init__(self, add: Action, scale: int) -> None:
+    def __init__(self, add: Action) -> None:
         self.element = add.call.input
         self.add = add
-        self.added_from = add.invoked * scale
-        self.added_by = add.returned * scale if add.certain else NEVER
+        self.added_from = add.invoked
+        self.added_by = add.returned if add.certain else NEVER
         self.take: Action | None = None
         self.taken_from = NEVER
         self.taken_by = NEVER
-        self.due = NEVER
-        """What was inside before it and has to be taken before it must be gone by then."""
+        self.rank = 0
+        """The element's position in the drain that removed it."""
         self.because: Sequence[Action] = ()
         """Why `taken_by` is what it is, where that is not what `take` says."""
 
@@ -59,8 +60,8 @@ class Life:
     def lost(self) -> bool:
         return self.take is None
 
-    def taken(self, take: Action, begin: int, end: int, due: int) -> None:
-        self.take, self.taken_from, self.taken_by, self.due = take, max(begin, self.added_from), end, due
+    def taken(self, take: Action, begin: int, end: int) -> None:
+        self.take, self.taken_from, self.taken_by = take, max(begin, self.added_from), end
         self.added_by = min(self.added_by, end)
 
     def stays(self) -> None:
@@ -74,33 +75,34 @@ class Life:
 class Empty:
     """Somebody found nothing inside, at a `moment` with begin <= moment < end, which has to be chosen."""
 
-    __slots__ = ("_drain_began", "action", "begin", "end", "moment")
+    __slots__ = ("action", "begin", "end", "moment")
 
-    def __init__(self, action: Action, begin: int, end: int, drain_began: int | None = None) -> None:
+    def __init__(self, action: Action, begin: int, end: int) -> None:
         self.action, self.begin, self.end = action, begin, end
         self.moment = begin
-        self._drain_began = drain_began
 
     @property
     def due(self) -> int:
         """What has to be gone at the moment is due by then."""
-        return self.moment + 1 if self._drain_began is None else self._drain_began
+        return self.moment + 1
 
 
 class Lives:
     """Raises OutOfReach. `wrong`: a contradiction that is seen at once."""
 
-    def __init__(self, actions: Sequence[Action]) -> None:
+    def __init__(self, actions: Sequence[Action], *, ordered_drains: bool = False) -> None:
         actions = noticed(actions)
-        drains = [a for a in actions if a.call.f == DRAIN and not found_empty(a.call)]
-        _check_drains(actions, drains)
-        self.scale = 2 * max([len(mentioned(drain.call)) for drain in drains], default=0) + 2 if drains else 1
+        self._ordered_drains = ordered_drains
         self.by_element: dict[object, Life] = {}
         self.empties: list[Empty] = []
         self.unknown_takes = [a for a in actions if a.call.output is UNKNOWN]
         self.wrong: Contradiction | None = None
         self._add(actions)
         self._take(actions)
+        for at, take in enumerate(self.unknown_takes):
+            if take.call.f == DRAIN:
+                self.unknown_takes[at:] = [take] * sum(life.lost for life in self)
+                break
 
     def __iter__(self) -> Iterator[Life]:
         return iter(self.by_element.values())
@@ -109,7 +111,7 @@ class Lives:
         adds = [action for action in actions if action.call.f in ADDS]
         if len({add.call.input for add in adds}) < len(adds):
             self._refuse(adds, actions)
-        self.by_element = {add.call.input: Life(add, self.scale) for add in adds}
+        self.by_element = {add.call.input: Life(add) for add in adds}
 
     def _refuse(self, adds: Sequence[Action], actions: Sequence[Action]) -> None:
         """Elements that may have been added more than once, unless something is wrong whichever was taken."""
@@ -127,27 +129,18 @@ class Lives:
         for action in actions:
             if self.wrong is not None:
                 return
-            if asks_for_absence(action.call):
-                self._look(action)
-            if action.call.f == DRAIN:
-                for at, element in enumerate(mentioned(action.call)):
-                    begin = action.invoked * self.scale + 2 * at
-                    self._taken(element, action, begin, begin + 1, action.invoked * self.scale)
-            elif action.call.f not in ADDS and action.call.output is not UNKNOWN and action.call.output is not None:
-                end = action.returned * self.scale if action.certain else NEVER
-                self._taken(action.call.output, action, action.invoked * self.scale, end, end)
+            if action.call.f in ADDS:
+                continue
+            for element in mentioned(action.call):
+                self._taken(element, action, action.invoked, action.returned if action.certain else NEVER)
+            if action.certain and asks_for_absence(action.call):
+                drained = [self.by_element[element] for element in mentioned(action.call)]
+                if self._ordered_drains:
+                    self.wrong = self.wrong or _order_drained(action, drained)
+                begin = max([action.invoked, *(life.added_from for life in drained)])
+                self.empties.append(Empty(action, begin, action.returned))
 
-    def _look(self, action: Action) -> None:
-        if not action.certain:
-            return
-        begin, end = action.invoked * self.scale, action.returned * self.scale
-        if elements := mentioned(action.call):
-            first = begin + 2 * len(elements)
-            self.empties.append(Empty(action, first, first + 1, begin))
-        else:
-            self.empties.append(Empty(action, begin, end))
-
-    def _taken(self, element: object, action: Action, begin: int, end: int, due: int) -> None:
+    def _taken(self, element: object, action: Action, begin: int, end: int) -> None:
         life = self.by_element.get(element)
         if life is None:
             return
@@ -156,7 +149,7 @@ class Lives:
         if life.take is not None and life.take.certain and action.certain:
             self.wrong = Contradiction([life.take, action])
         elif life.take is None or action.certain:
-            life.taken(action, begin, end, due)
+            life.taken(action, begin, end)
 
 
 def _from_nowhere(first: Mapping[object, Action], actions: Sequence[Action]) -> Contradiction | None:
@@ -170,20 +163,22 @@ def _from_nowhere(first: Mapping[object, Action], actions: Sequence[Action]) -> 
     return None
 
 
-def _check_drains(actions: Sequence[Action], drains: Sequence[Action]) -> None:
-    """Raises OutOfReach for drains that are more than one taking after another."""
-    if not drains:
-        return
-    if any(drain.call.output is UNKNOWN for drain in drains):
-        raise OutOfReach("an unknown drain took out nobody knows what")
-    if not all(drain.certain for drain in drains):
-        raise OutOfReach("a drain may not have happened")
-    busy_until = draining_until = -NEVER
-    for action in sorted(actions, key=lambda a: a.invoked):
-        drain = action.call.f == DRAIN and not found_empty(action.call)
-        if action.invoked < (busy_until if drain else draining_until):
-            raise OutOfReach("other operations overlap a drain")
-        if action.certain:
-            busy_until = max(busy_until, action.returned)
-        if drain:
-            draining_until = action.returned
+def _order_drained(drain: Action, drained: Sequence[Life]) -> Contradiction | None:
+    """Tightens the bounds of a drain's elements, which were added and removed in the order listed."""
+    if not drained:
+        return None
+    latest, earliest = drained[0], drained[-1]
+    for rank, life in enumerate(drained):
+        life.rank = rank
+        if life.added_from >= latest.added_from:
+            latest = life
+        elif life.added_by <= latest.added_from:
+            return Contradiction([life.add, latest.add, drain])
+        else:
+            life.added_from, life.taken_from, life.because = latest.added_from, latest.taken_from, (latest.add,)
+    for life in reversed(drained):
+        if life.added_by <= earliest.added_by:
+            earliest = life
+        else:
+            life.added_by, life.because = earliest.added_by, (*life.because, earliest.add)
+    return None

@@ -37,7 +37,7 @@ class Dues:
 
     def __init__(self, lives: Lives, due: Mapping[object, Due]) -> None:
         """`due`: elements that it does not name are never due."""
-        self.takings = sorted(take.invoked * lives.scale for take in lives.unknown_takes)
+        self.takings = sorted(take.invoked for take in lives.unknown_takes)
         self._lost = [life for life in lives if life.lost]
         self._due = {life.element: due[life.element][0] for life in self._lost if life.element in due}
         dues = sorted(self._due.values())
@@ -75,7 +75,7 @@ def events_of(lives: Lives) -> list[int]:
     found = {empty.begin for empty in lives.empties}
     for life in lives:
         found |= {life.added_from, life.added_by, life.taken_from, life.taken_by}
-    found |= {take.invoked * lives.scale for take in lives.unknown_takes}
+    found |= {take.invoked for take in lives.unknown_takes}
     found.discard(NEVER)
     return sorted(found)
 
@@ -125,14 +125,14 @@ def hasten(lives: Lives, due: Mapping[object, Due]) -> None:
     for end, life in hurried:
         if life.lost:
             take = next(takings)
-            life.taken(take, take.invoked * lives.scale, end, end)
+            life.taken(take, take.invoked, end)
         elif life.taken_from < end:
             life.taken_by = end
 
 
 def never_empty(lives: Lives) -> Contradiction:
     """Somebody found the container empty, and at no moment of that it can have been."""
-    empty = next(empty for empty in lives.empties if empty.moment >= empty.end)
+    empty = min((empty for empty in lives.empties if empty.moment >= empty.end), key=lambda empty: empty.end)
     inside = cover((life for life in lives if not (life.lost and lives.unknown_takes)), empty)
     blamed = list(lives) if inside is None else inside
     return Contradiction(once([empty.action, *(action for life in blamed for action in life.actions())]))

@@ -62,7 +62,7 @@ def with_context(
 
 def _kept_from_others(actions: Sequence[Action], once: Container[Value]) -> Sequence[Action]:
     """Marks unknown takings with the elements that they did not take."""
-    unknown = [action for action in actions if action.call.f in TAKES and action.call.output is UNKNOWN]
+    unknown = [action for action in actions if action.call.f in (*TAKES, DRAIN) and action.call.output is UNKNOWN]
     if not unknown:
         return actions
     named = [element for a in actions if a.call.f not in ADDS and not a.certain for element in mentioned(a.call)]
@@ -112,7 +112,7 @@ def _start(model: Model, everything: Sequence[Action], found: Contradiction, eff
 def _until(everything: Sequence[Action], end: int, once: Container[Value]) -> list[Action]:
     """What was invoked by then. Later takings remain if they show what unknown ones did not take."""
     found = [action for action in everything if action.invoked <= end]
-    if any(action.call.f in TAKES and action.call.output is UNKNOWN for action in found):
+    if any(action.call.f in (*TAKES, DRAIN) and action.call.output is UNKNOWN for action in found):
         inside = {action.call.input for action in found if action.call.f in ADDS and action.call.input in once}
         late = (action for action in everything if action.invoked > end and action.call.f not in ADDS)
         found += [action for action in late if inside.intersection(mentioned(action.call))]

@@ -22,10 +22,18 @@ from raftstorm.checkers.transactions.explain import Because, explain
 from raftstorm.checkers.transactions.findings import Finding
 from raftstorm.checkers.transactions.graph import Edges
 from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.models import canonical_model, left_open, not_ruled_out, ruled_out, weakest
+from raftstorm.checkers.transactions.models import (
+    canonical_model,
+    implies,
+    left_open,
+    not_ruled_out,
+    ruled_out,
+    weakest,
+)
+from raftstorm.checkers.transactions.proof import prove
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.transactions.table import FAIL, INFO, OK, Table, Writers, tabulate
-from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.checkers.verdict import NOT_PROVEN, Result, Verdict
 
 Versions: TypeAlias = Lists | Registers
 
@@ -54,7 +62,9 @@ class ListAppend:
         list_edges.add_edges(edges, lists)
         circles = find(edges, table, lists.happened, budget)
         orders = ["every read shows the order of the elements before it"]
-        return _result(self.name, promised, lists, findings, circles, partial(list_edges.because, lists), orders)
+        return _result(
+            self.name, promised, lists, findings, circles, partial(list_edges.because, lists), orders, budget
+        )
 
 
 @dataclass(frozen=True)
@@ -89,7 +99,13 @@ class RwRegister:
         orders = ["initial state", "writes follow reads", "what else was read"]
         orders += ["process order"] * by_process + ["real time"] * by_realtime
         because = partial(register_edges.because, registers)
-        return _result(self.name, promised, registers, findings, circles, because, orders)
+        ignores_order = (
+            not by_realtime
+            if implies(promised, "strong-snapshot-isolation")
+            else (not by_process and implies(promised, "strong-session-read-atomic"))
+        )
+        gap = "sequential_keys or linearizable_keys is off" if ignores_order else None
+        return _result(self.name, promised, registers, findings, circles, because, orders, budget, gap)
 
 
 def _written_twice(table: Table, writers: Writers, verb: str) -> str | None:
@@ -123,7 +139,10 @@ def _result(
     circles: Circles,
     because: Because,
     orders: Sequence[str],
+    budget: Budget,
+    gap: str | None = None,
 ) -> Result:
+    """Builds the result. If the graph allows the level, this also proves it, unless `gap` gives a reason not to."""
     counts = {found.kind: found.count for found in findings} | circles.count
     told = [anomaly for found in findings for anomaly in found.told]
     told += [explain(each, versions.table, because) for group in circles.told.values() for each in group]
@@ -131,17 +150,25 @@ def _result(
     beside = [anomaly for anomaly in told if promised not in ruled_out([anomaly.kind])]
     unsure = sorted(kind for kind in circles.unsure if promised in ruled_out([kind]))
     reasons = [_gave_up(unsure)] * bool(unsure) + [_open(promised, each) for each in left_open(promised, counts)]
+    if not (broken or reasons or gap):
+        counterexample, gap = prove(promised, versions, {*counts, *circles.unsure}, budget)
+        if counterexample is not None:
+            broken.append(counterexample)
+            counts[counterexample.kind] = 1
     verdict = Verdict.INVALID if broken else Verdict.UNKNOWN if reasons else Verdict.VALID
+    unproven = verdict is Verdict.VALID and gap is not None
+    method = f"{NOT_PROVEN}: {gap}; checked" if unproven else "dependency graph and version orders, checked"
     return Result(
         checker=name,
         verdict=verdict,
         anomalies=broken,
         reason="; ".join(reasons) if verdict is Verdict.UNKNOWN else None,
-        algorithm=f"dependency graph, held against {promised}{_allowed(counts)}",
+        algorithm=f"{method} against {promised}{_allowed(counts)}",
         operations=versions.table.size,
         details={
             "promised": promised,
             "promise": _promise(promised),
+            "proven": verdict is not Verdict.UNKNOWN and not unproven,
             "anomalies": counts,
             "ruled_out": sorted(ruled_out(counts)),
             "weakest_ruled_out": sorted(weakest(ruled_out(counts))),

@@ -17,6 +17,7 @@ Whole arrays say where to look; what is found there is then looked at step by st
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 
 import numpy as np
 
@@ -69,7 +70,30 @@ def _incompatible(lists: Lists) -> list[Finding]:
             )
             yield tell(lists.table, "incompatible-order", txns, text, _raw_key(lists, read))
 
-    return finding("incompatible-order", len(apart), each())
+    reordered = _reordered_appends(lists)
+    anomalies = chain(each(), (_describe_reordering(lists, *pair) for pair in reordered))
+    return finding("incompatible-order", len(apart) + len(reordered), anomalies)
+
+
+def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
+    """Finds consecutive appends of a transaction to a key where a read has the second without the first before it."""
+    table = lists.table
+    steps = table.by_key[table.writes[table.by_key] & lists.happened[table.txn[table.by_key]]]
+    first, second = steps[:-1], steps[1:]
+    wrong = (table.place[first] == table.place[second]) & (lists.place[second] >= 0) & lists.clean[table.key[first]]
+    wrong &= (lists.place[first] < 0) | (lists.place[first] > lists.place[second])
+    return list(zip(first[wrong].tolist(), second[wrong].tolist(), strict=True))
+
+
+def _describe_reordering(lists: Lists, first: int, second: int) -> Anomaly:
+    table, read = lists.table, lists.reader_of(second)
+    txns = list(dict.fromkeys([int(table.txn[first]), int(lists.txn[read])]))
+    earlier, later = (words.value(table.steps[step][2]) for step in (first, second))
+    text = (
+        f"T1 appended {earlier} and then {later} to {_key(lists, read)}, but T{len(txns)} read "
+        f"{words.seen(lists.shown(read))}, in which {earlier} does not precede {later}"
+    )
+    return tell(table, "incompatible-order", txns, text, _raw_key(lists, read))
 
 
 def _aborted(lists: Lists) -> list[Finding]:

@@ -45,7 +45,9 @@ STRONGER: Final[Mapping[str, tuple[str, ...]]] = {
     "serializable": ("repeatable-read", "snapshot-isolation", "update-serializable"),
     "strong-session-read-uncommitted": ("read-uncommitted",),
     "strong-session-read-committed": ("read-committed", "strong-session-read-uncommitted"),
-    "strong-session-snapshot-isolation": ("snapshot-isolation", "strong-session-read-committed"),
+    "strong-session-read-atomic": ("read-atomic", "strong-session-read-committed"),
+    "strong-session-causal": ("causal", "strong-session-read-atomic"),
+    "strong-session-snapshot-isolation": ("snapshot-isolation", "strong-session-causal"),
     "strong-session-serializable": ("serializable", "strong-session-snapshot-isolation"),
     "strong-read-uncommitted": ("strong-session-read-uncommitted",),
     "strong-read-committed": ("strong-session-read-committed", "strong-read-uncommitted"),
@@ -86,7 +88,12 @@ FORBIDS: Final[Mapping[str, tuple[str, ...]]] = {
     "read-committed": ("G1",),
     "cursor-stability": ("lost-update",),
     "consistent-view": ("G-single",),
-    "read-atomic": ("internal", "future-read"),
+    "monotonic-atomic-view": ("non-monotonic-view",),
+    "read-atomic": ("internal", "future-read", "fractured-read"),
+    "causal": ("causality-violation",),
+    "prefix": ("inconsistent-prefix",),
+    "strong-session-read-atomic": ("fractured-read-process",),
+    "strong-session-causal": ("causality-violation-process",),
     "update-atomic": ("lost-update",),
     "parallel-snapshot-isolation": ("G-single",),
     "repeatable-read": ("G2-item", "lost-update"),
@@ -104,13 +111,9 @@ FORBIDS: Final[Mapping[str, tuple[str, ...]]] = {
 
 FORBIDS_SOME: Final[Mapping[str, tuple[str, ...]]] = {
     "monotonic-view": ("G-single",),
-    "monotonic-atomic-view": ("G-single",),
     "monotonic-snapshot-read": ("G-single",),
     "cursor-stability": ("G-single",),
-    "read-atomic": ("G-single",),
     "update-atomic": ("G-single",),
-    "causal": ("G-single",),
-    "prefix": ("G-single", "G-nonadjacent"),
     "forward-consistent-view": ("G-nonadjacent",),
     "update-serializable": ("G-nonadjacent", "G2-item"),
 }
@@ -153,6 +156,12 @@ _OTHERS: Final[dict[str, tuple[str, ...]]] = {
     "duplicate-elements": (),
     "cyclic-versions": ("G1c",),
     "garbage-read": (),
+    "non-monotonic-view": ("G-single",),
+    "fractured-read": ("G-single",),
+    "causality-violation": ("G-single",),
+    "inconsistent-prefix": ("G-nonadjacent",),
+    "fractured-read-process": ("G-single-process",),
+    "causality-violation-process": ("G-single-process",),
 }
 """An incompatible order shows a version that was never installed. A future read is a circle of one transaction. Of
 versions in a circle, each was written by a transaction that had read another, so that information went in a circle."""
@@ -185,6 +194,11 @@ def ruled_out(anomalies: Iterable[str]) -> set[str]:
 def forbidden(model: str) -> frozenset[str]:
     """What a model forbids, with what the models below it forbid. What implies one of these is forbidden as well."""
     return frozenset(anomaly for each in _reach([model], STRONGER) for anomaly in FORBIDS.get(each, ()))
+
+
+def implies(model: str, other: str) -> bool:
+    """Returns True if every history that satisfies `model` also satisfies `other`."""
+    return other in _reach([model], STRONGER)
 
 
 def left_open(model: str, anomalies: Iterable[str]) -> list[str]:

@@ -85,6 +85,8 @@ def headline(verdict: Mapping[str, Any] | None) -> tuple[str, str]:
         return "Invalid", _broken(results) + ended
     if word == Verdict.UNKNOWN:
         return "Unknown", f"Nothing was seen to break, but this run does not prove that everything held.{ended}"
+    if word == Verdict.VALID and verdict.get("caveat"):
+        return "Valid", f"{plain(verdict['caveat'], 80).capitalize()}. The table of checkers gives the reason."
     if word == Verdict.VALID:
         return "Valid", _held(verdict, [result for result in results if outcome(result) != NOT_APPLICABLE])
     return "Not judged", "verdict.json has no known verdict."

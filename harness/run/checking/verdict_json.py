@@ -10,12 +10,15 @@ import msgspec
 from raftstorm.checkers.faults import coverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.stats import counts, latencies
-from raftstorm.checkers.verdict import Result, merge
+from raftstorm.checkers.verdict import NOT_PROVEN, Result, Verdict, merge
 
 
 def verdict_object(results: Sequence[Result], history: History, asked_faults: Sequence[str]) -> dict[str, Any]:
+    verdict = merge(result.verdict for result in results)
+    unproven = verdict is Verdict.VALID and any(result.details.get("proven") is False for result in results)
     return {
-        "verdict": merge(result.verdict for result in results).value,
+        "verdict": verdict.value,
+        **({"caveat": NOT_PROVEN} if unproven else {}),
         "operations": counts(history),
         "anomalies": serialize_anomalies(results),
         "checkers": [msgspec.to_builtins(result) for result in results],

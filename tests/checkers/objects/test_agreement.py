@@ -15,10 +15,10 @@ from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
 from raftstorm.checkers.objects import check_object, cuts, greedy
 from raftstorm.checkers.objects.decide import FAST, THOROUGH
+from raftstorm.checkers.objects.drains import search_queue
 from raftstorm.checkers.objects.fifo_pairs import Pairs
 from raftstorm.checkers.objects.lifo_depth import Depth
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, OutOfReach
-from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects.histories import Shape, Simulation, history
 from tests.checkers.objects.validate import core_flaw, flaw, possible
@@ -137,19 +137,23 @@ def cut_off(shape: Shape, seeds: int, monkeypatch: pytest.MonkeyPatch) -> int:
 
 
 def compare(rng: random.Random, shape: Shape) -> None:
-    operations = Simulation(rng, shape).run().operations
+    compare_operations(Simulation(rng, shape).run().operations, shape)
+
+
+def compare_operations(operations: Sequence[Operation], shape: Shape) -> bool:
     model = MODELS[shape.model]
     everyone = [operation.invoked for operation in operations if operation.outcome == "ok"]
     truth = possible(shape.model, operations, everyone)
     assert truth or shape.wrong
     actions = model.relevant(read_actions(model, operations))
-    outcomes = [search(model, part, Budget()) for part in model.parts(actions)]
+    outcomes = [search_queue(model, part, Budget()) for part in model.parts(actions)]
     assert all(isinstance(outcome, Linearizable) for outcome in outcomes) == truth
     if shape.model in FAST:
         fast_agrees(shape, operations, outcomes)
     if shape.model in THOROUGH:
         thorough_agrees(shape, operations, truth)
     certified(shape, operations, truth)
+    return truth
 
 
 def fast_agrees(shape: Shape, operations: Sequence[Operation], truths: Sequence[Outcome]) -> None:

@@ -264,7 +264,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         "acknowledged at 0.003 s, and nobody is known to have taken it out",
     ),
     "not empty while a drain took something else": (
-        "fifo-queue",
+        "unordered-queue",
         [
             (3, "enqueue", 1, 1, 0, 1),
             (2, "drain", None, [2], 2, 9),
@@ -286,6 +286,20 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         "not-empty",
         [0, 8],
         "process 9 drained [2,3,4,5,6,7] (0.010 s to 0.040 s), though there was more inside: process 1's enqueue of 1",
+    ),
+    "a drain skips the oldest element": (
+        "fifo-queue",
+        [(3, "enqueue", 1, 1, 0, 1), (2, "drain", None, [2], 2, 9), (3, "enqueue", 2, 2, 5, 6)],
+        "not-empty",
+        [0, 2],
+        "process 2 drained [2] (0.002 s to 0.009 s), though there was more inside",
+    ),
+    "a drain returns an element that was already dequeued": (
+        "unordered-queue",
+        [*TWO_IN, (1, "dequeue", None, 7, 4, 5), (1, "drain", None, [9, 7], 6, 7)],
+        "taken-twice",
+        [4, 6],
+        "process 1 dequeued 7 at 0.005 s and process 1 drained [9,7] at 0.007 s, though 7 was added once",
     ),
     "a drain in the wrong order": (
         "fifo-queue",

@@ -53,12 +53,24 @@ class Deed(NamedTuple):
 
 def flaw(model: str, operations: Sequence[Operation], order: Sequence[int], initial: Any = None) -> str | None:
     """Why this order does not explain one object's operations, or None if it does."""
-    if wrong := order_flaw(_telling(operations), order):
-        return wrong
     by_index = {operation.invoked: operation for operation in operations}
-    states = {begin(model, initial)}
-    for index in order:
-        after = {new for state in states for new in results(model, state, _deed(by_index[index]))}
+    # A drain occurs once for each dequeue, except that its last occurrence stands for all remaining ones.
+    drains = {index for index in order if index in by_index and by_index[index].f == "drain"}
+    first, last = ({index: at for at, index in walk([*enumerate(order)])} for walk in (reversed, iter))
+    for occurrence in (first, last):
+        reduced = [index for at, index in enumerate(order) if index not in drains or occurrence[index] == at]
+        if wrong := order_flaw(_telling(operations), reduced):
+            return wrong
+    states = {(begin(model, initial), frozenset(_deed(by_index[index]) for index in drains))}
+    for at, index in enumerate(order):
+        deed = _deed(by_index[index])
+        after = set()
+        for state, active in states:
+            deed = next((each for each in active if each.invoked == index), deed)
+            if index in drains and (at < last[index] or not deed.known):
+                after |= {(new, active - {deed} | {rest}) for new, rest in _drain_steps(model, state, deed)}
+            else:
+                after |= {(new, active - {deed}) for new in results(model, state, deed)}
         if not after:
             return f"operation {index} cannot happen in state {min(states, key=repr)!r}"
         states = after
@@ -122,7 +134,7 @@ def _noticed(deeds: Sequence[Deed]) -> list[Deed]:
 
 def _without(deed: Deed, named: set[Any]) -> Deed:
     """An unknown dequeue or pop that did not take these."""
-    return deed._replace(asked=frozenset(named)) if deed.f in ("dequeue", "pop") else deed
+    return deed._replace(asked=frozenset(named)) if deed.f in ("dequeue", "pop", "drain") else deed
 
 
 def _elements(deed: Deed) -> tuple[Any, ...]:
@@ -175,21 +187,37 @@ def _changes_nothing(deed: Deed) -> bool:
 
 def _some_order(model: str, deeds: Sequence[Deed], start: Any) -> bool:
     """Depth first, no situation twice."""
-    first = (frozenset(range(len(deeds))), start)
+    first = (frozenset(enumerate(deeds)), start)
     tried, todo = {first}, [first]
     while todo:
         left, state = todo.pop()
-        if not any(deeds[at].must for at in left):
+        if not any(deed.must for _, deed in left):
             return True
-        first_return = min(deeds[at].returned for at in left)
-        for at in left:
-            if deeds[at].invoked < first_return:
-                fresh = {(left - {at}, new) for new in results(model, state, deeds[at])} - tried
+        first_return = min(deed.returned for _, deed in left)
+        for at, deed in left:
+            if deed.invoked < first_return:
+                others = left - {(at, deed)}
+                fresh = {(others | {(at, rest)}, new) for new, rest in _drain_steps(model, state, deed)}
+                if deed.f != "drain" or deed.must:
+                    fresh |= {(others, new) for new in results(model, state, deed)}
+                fresh -= tried
                 tried |= fresh
                 todo += fresh
         if len(tried) > MOST_SITUATIONS:
             raise TooLarge
     return False
+
+
+def _drain_steps(model: str, state: Any, deed: Deed) -> Iterator[tuple[Any, Deed]]:
+    """Yields the state after each possible next dequeue of a drain, and the rest of the drain."""
+    if deed.f != "drain":
+        return
+    if not deed.known:
+        yield from ((new, deed) for new in results(model, state, deed._replace(f="dequeue")))
+        return
+    for at in range(1, len(deed.answer))[: 1 if model == "fifo-queue" and deed.must else None]:
+        rest = deed._replace(answer=deed.answer[:at] + deed.answer[at + 1 :])
+        yield from ((new, rest) for new in results(model, state, deed._replace(f="dequeue", answer=deed.answer[at])))
 
 
 # What each object is. States are tuples of canonical values, numbers, and None.

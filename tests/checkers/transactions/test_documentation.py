@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.transactions.models import IMPLIES, STRONGER, ruled_out
+from raftstorm.checkers.transactions.models import FORBIDS, IMPLIES, STRONGER, ruled_out
 from tests.checkers.transactions.histories import Txn, check_lists, check_registers
 from tests.command import command
 from tests.paths import manual_page
@@ -51,7 +51,8 @@ def step(f: str, key: str, what: str) -> list[Any]:
 def test_example(kind: str, block: str) -> None:
     txns = [parsed(line) for line in block.strip().splitlines()]
     check = check_registers if re.search(r"\bw ", block) else check_lists
-    assert kind in check(txns).details["anomalies"]
+    level = next((model for model, kinds in FORBIDS.items() if kind in kinds), "strict-serializable")
+    assert kind in check(txns, level).details["anomalies"]
 
 
 def test_every_anomaly_that_is_found_has_an_example() -> None:

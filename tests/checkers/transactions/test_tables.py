@@ -172,15 +172,15 @@ EACH_LEVEL = [
     (
         "0 0-9 ax1 ay1; 1 0-9 rx1 ry",
         "PL-2 strong-PL-2",
-        "PL-2+ parallel-snapshot-isolation PL-SI",
-        "causal prefix PL-CS",
+        "PL-2+ parallel-snapshot-isolation PL-SI read-atomic causal prefix",
+        "PL-CS",
     ),
     ("0 0-9 rx ax1; 1 0-9 rx ax2; 2 10-11 rx1,2", "PL-2", "PL-CS update-atomic PL-2.99 PL-SI PL-3", "PL-2L"),
     (
         "0 0-9 ax1; 1 0-9 ay1; 2 0-9 rx1 ry; 3 0-9 rx ry1",
         "parallel-snapshot-isolation PL-2+",
-        "PL-SI PL-3",
-        "prefix PL-3U",
+        "PL-SI PL-3 prefix",
+        "PL-3U",
     ),
     ("0 0-9 rx ay1; 1 0-9 ry ax1", "PL-SI strong-snapshot-isolation", "PL-2.99 PL-3 PL-SS", "PL-3U"),
     (

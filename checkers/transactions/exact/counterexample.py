@@ -1,0 +1,131 @@
+"""Describes a violation: a cycle with the reason for each edge, or else the reads that no order satisfies."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions.exact.decide import Violation
+from raftstorm.checkers.transactions.exact.precedence import INTERNAL, Edge
+from raftstorm.checkers.transactions.exact.problem import INITIAL, LEVELS, Isolation, Read
+from raftstorm.checkers.transactions.findings import nodes
+from raftstorm.checkers.transactions.table import Table
+from raftstorm.checkers.verdict import Anomaly
+
+MAX_LISTED: Final = 16
+"""The maximum number of transactions, reads or supporting inferences in a text."""
+
+
+class Counterexample:
+    def __init__(self, violation: Violation, table: Table) -> None:
+        self._violation, self._table = violation, table
+        self._problem, self._graph = violation.problem, violation.graph
+        self._lists = self._problem.append_order is not None
+        cycle = [edge for edge in violation.cycle or () if edge.type != INTERNAL]
+        first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
+        self._cycle = cycle[first:] + cycle[:first]
+        self._members = dict.fromkeys(self._ends(edge)[0] for edge in self._cycle)
+        txns = self._members | dict.fromkeys(range(self._problem.size))
+        self._names = {txn: f"T{number}" for number, txn in enumerate(txns, 1)}
+
+    def to_anomaly(self) -> Anomaly:
+        operations = [self._table.operations[self._problem.rows[txn]] for txn in self._names]
+        boxes, proof = nodes(operations), self._graph.proof(self._cycle)
+        details: dict[str, Any] = {"nodes": boxes, "minimal": self._violation.minimal}
+        if self._cycle:
+            edges, size = [self._edge_details(edge) for edge in self._cycle], len(self._members)
+            details |= {"nodes": boxes[:size], "edges": edges, "shown_by": boxes[size:]}
+            lemmas = [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]
+            text = f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself"
+            text += f". This uses: {_join(lemmas)}" if lemmas else ""
+        else:
+            text = self._describe_cases()
+        keys = {edge.key for edge in self._cycle if edge.key is not None}
+        more = f"; and {len(operations) - MAX_LISTED} more" if len(operations) > MAX_LISTED else ""
+        return Anomaly(
+            kind=self._kind(proof),
+            text=f"{text}. {words.cast(operations[:MAX_LISTED])}{more}",
+            operations=sorted(operation.invoked for operation in operations),
+            key=self._key(keys.pop()) if len(keys) == 1 else None,
+            details=details,
+        )
+
+    def _kind(self, proof: Sequence[Edge]) -> str:
+        """Names an anomaly that every version order has, so that it rules out no level that might hold."""
+        level = LEVELS[self._violation.model]
+        paths = [self._graph.premises(edge) for edge in proof if edge.read is not None]
+        single = (
+            level.isolation is Isolation.SNAPSHOT
+            and bool(self._cycle)
+            and not any(edge.type == "rw" for path in paths for edge in path)
+            and all(
+                sum(edge.type == "rw" for edge in path) <= 1
+                for path in (self._cycle, *map(self._graph.premises, proof))
+            )
+        )
+        return ("G-single" if single else level.isolation.value) + level.order
+
+    def _describe_cases(self) -> str:
+        keys = [key for key, writers in self._problem.writers.items() if len(writers) > 1]
+        reads = [self._read(read) for read in self._problem.reads if read.key in self._problem.writers]
+        return (
+            f"every order of the writes to {', '.join(map(self._key, keys[:MAX_LISTED])) or 'these keys'} creates a "
+            f"cycle that {self._violation.model} forbids, given these reads: {_join(reads)}"
+        )
+
+    def _edge_details(self, edge: Edge) -> dict[str, Any]:
+        source, target = (self._names[txn] for txn in self._ends(edge))
+        key = None if edge.key is None else self._key(edge.key)
+        return {"from": source, "to": target, "type": edge.type, "key": key, "text": self._justify(edge)}
+
+    def _justify(self, edge: Edge) -> str:
+        """States an edge and, if it was inferred, the path that it follows from."""
+        statement = self._state(edge)
+        if edge.premise is None:
+            return statement
+        path = ", and ".join(self._state(each) for each in self._graph.premises(edge) if each.type != INTERNAL)
+        first, last = (self._names[node // self._graph.width] for node in edge.premise)
+        if edge.read is None:
+            return f"{statement} (writers of one key cannot overlap, and {first} began before {last} committed: {path})"
+        if edge.type == "rw":
+            return f"{statement} ({first} wrote the value that was read, and precedes {last}: {path})"
+        return f"{statement} ({self._read(edge.read)}, and comes after {first}: {path})"
+
+    def _state(self, edge: Edge) -> str:
+        source, target = self._ends(edge)
+        first, second = self._names[source], self._names[target]
+        if edge.type == "process":
+            return f"process {self._problem.process[source]} completed {first} before it began {second}"
+        if edge.key is None:
+            return f"{first} had returned before {second} was invoked"
+        if edge.type == "wr":
+            return f"{self._write(source, edge.key)}, which {second} read"
+        if edge.type == "rw":
+            assert edge.read is not None
+            return f"{self._read(edge.read)} before {self._write(target, edge.key)}"
+        evidence = f" ({self._read(edge.read)})" if edge.read and not edge.premise else ""
+        return f"{self._write(source, edge.key)} before {self._write(target, edge.key)}{evidence}"
+
+    def _read(self, read: Read) -> str:
+        value = self._table.steps[read.step][2]
+        text = words.seen(value or []) if self._lists else words.value(value)
+        initial = " (its initial state)" if read.writer == INITIAL and not self._lists else ""
+        return f"{self._names[read.txn]} read {self._key(read.key)} as {text}{initial}"
+
+    def _write(self, txn: int, key: int) -> str:
+        table, row = self._table, self._problem.rows[txn]
+        steps = range(table.first[row], table.first[row + 1])
+        value = words.value(next(table.steps[at][2] for at in steps if table.final[at] and table.key[at] == key))
+        action = f"appended {value} to {self._key(key)}" if self._lists else f"set {self._key(key)} to {value}"
+        return f"{self._names[txn]} {action}"
+
+    def _key(self, key: int) -> str:
+        return words.name(self._table.keys[key])
+
+    def _ends(self, edge: Edge) -> tuple[int, int]:
+        return edge.source // self._graph.width, edge.target // self._graph.width
+
+
+def _join(parts: Sequence[str]) -> str:
+    return "; ".join(parts[:MAX_LISTED]) + (f"; and {len(parts) - MAX_LISTED} more" if len(parts) > MAX_LISTED else "")
