@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 import msgspec
 from tabulate import tabulate
@@ -76,10 +78,28 @@ def _what_was_cleaned(cleaned: Cleaned) -> list[str]:
 
 
 @click.command()
+@click.argument("experiment", metavar="[EXPERIMENT.toml]", required=False)
+@click.option("--system", help="Check this system instead of the machine: a name, FILE.py or module:NAME.")
+@click.option("--compose", help="The compose file that describes the system's cluster.")
+@click.option("--services", help="The compose services that are cluster nodes, comma-separated.  [default: inferred]")
+@click.option("--cluster", help="The backend: docker, local or ssh.  [default: auto]")
+@click.option("--nodes", type=int, help="Number of nodes.  [default: as for run]")
+@click.option("--nemesis", help="The faults to try, comma-separated, or none.  [default: all]")
 @json_option
 @debug_option
-def doctor(as_json: bool, debug: bool) -> None:
-    """Check what this machine has and lacks for runs on Docker and with local processes."""
+def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> None:
+    """Check that this machine can run tests, or that a system under test works.
+
+    With --system or an experiment file, start the cluster, try each operation and each fault once, and report what
+    works and what to fix.
+    """
+    options = {name: value for name, value in flags.items() if value is not None}
+    if experiment or options:
+        from raftstorm.harness.cli.system_doctor import check_system
+        from raftstorm.harness.run.config.loading import load_file
+
+        passed = check_system((load_file(experiment) if experiment else {}) | options, as_json=as_json)
+        raise click.exceptions.Exit(0 if passed else EXIT_LACKING)
     rows = examine()
     if as_json:
         click.echo(msgspec.json.encode(rows))

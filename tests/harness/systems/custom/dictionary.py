@@ -33,7 +33,8 @@ class DictionaryClient(Client):
 
 class Dictionary(ClientSystem):
     async def start(self, node):
-        return await start_server(node, [node.layout.python, "-c", SERVER, str(node.layout.client_port)])
+        command = [node.layout.python, "-c", SERVER, str(node.layout.client_port)]
+        return await start_server(node, command, environment={"LD_PRELOAD": ""})  # libfaketime slows threads down
 
 
 SYSTEM = Dictionary(DictionaryClient)

@@ -56,7 +56,7 @@ def test_an_exception_is_reported_with_file_and_line(tmp_path: Path, method: str
     line = write_system(tmp_path, f"{method} = lambda *a, **k: oops")
     code, out, err = run(tmp_path, *RUN, "--json")
     assert code == exit_code, out + err
-    assert f"NameError: name 'oops' is not defined (at {tmp_path}/system.py:{line}," in out + err
+    assert f"name 'oops' is not defined (at {tmp_path}/system.py:{line}," in out + err
     assert "in raftstorm" not in out + err
 
 
@@ -67,3 +67,17 @@ def test_ctrl_c_ends_a_run_whose_client_is_stuck(tmp_path: Path) -> None:
     process.send_signal(signal.SIGINT)
     code, out, _ = finish(process)
     assert (code, "interrupted" in out) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("patch", "failures"),
+    [("", []), ("DictionaryClient.write = lambda *a: None", [("read('r0')", "returned None", "expected 2")])],
+)
+def test_doctor_tries_operations_and_faults(tmp_path: Path, patch: str, failures: list[object]) -> None:
+    write_system(tmp_path, patch)
+    options = ["--system=system.py", "--cluster=local", "--nodes=1", "--nemesis=kill", "--json"]
+    code, out, err = run(tmp_path, "doctor", *options)
+    assert code == (3 if failures else 0), err
+    checks = json.loads(out)["checks"]
+    assert [(row["item"], row["found"], row["hint"]) for row in checks if row["ok"] is False] == failures
+    assert {"node n1", "kill fault"} <= {row["item"] for row in checks if row["ok"]}

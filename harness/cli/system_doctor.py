@@ -1,0 +1,65 @@
+"""`raftstorm doctor --system`: print what works and what to fix in a system under test."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import shutil
+import signal
+import textwrap
+from collections.abc import Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+from rich.console import Console
+
+from raftstorm.harness.cli.output import echo, echo_json
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.client_log import capture_client_log
+from raftstorm.harness.execution.diagnosis import Check
+from raftstorm.harness.execution.diagnosis.cluster import diagnose
+from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.run.progress import PlainDisplay, Progress
+from raftstorm.results.report.values import plain
+
+LABELS: Final = {True: "ok", False: "FAILED", None: "skipped"}
+
+
+def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
+    """Run all checks with these options of `raftstorm run`, and return True if none failed."""
+    plan, _ = prepare_plan({"nemesis": "all", **options})
+    if plan.experiment.cluster == "sim":
+        raise BadInput("doctor checks real nodes: choose another backend than --cluster sim.")
+    checks: list[Check] = []
+
+    def report(check: Check) -> None:
+        checks.append(check if check.ok is False else check._replace(hint=""))
+        echo(_format(checks[-1]), err=as_json)
+
+    async def main() -> None:
+        display = PlainDisplay(Progress(), Console(stderr=True))
+        task = asyncio.ensure_future(diagnose(plan, f"doctor-{secrets.token_hex(4)}", display, report))
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+        await task
+
+    echo(f"Starting {', '.join(plan.node_names)}; missing images are built first.", err=True)
+    with TemporaryDirectory() as directory, capture_client_log(Path(directory)):
+        try:
+            asyncio.run(main())
+        except asyncio.CancelledError:
+            raise KeyboardInterrupt from None
+    failed = sum(check.ok is False for check in checks)
+    workloads = ", ".join(plan.experiment.workload)
+    echo(f"\n{failed} of {len(checks)} checks failed." if failed else f"\nReady to run: {workloads}.", err=as_json)
+    if as_json:
+        echo_json({"ok": not failed, "checks": [check._asdict() for check in checks]})
+    return not failed
+
+
+def _format(check: Check) -> str:
+    lines = [f"{LABELS[check.ok]:8}{check.item:24} {plain(check.found, 1000)}"]
+    lines += [f"{'':10}hint: {check.hint}"] if check.hint else []
+    width = shutil.get_terminal_size((120, 24)).columns
+    wrapper = textwrap.TextWrapper(width, subsequent_indent=" " * 10, break_long_words=False, break_on_hyphens=False)
+    return "\n".join(map(wrapper.fill, lines))

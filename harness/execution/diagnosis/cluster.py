@@ -1,0 +1,126 @@
+"""Start a cluster and check its nodes, operations and faults, one after another."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
+from typing import Final
+
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
+from raftstorm.harness.execution.diagnosis import Check
+from raftstorm.harness.execution.diagnosis.operations import check_operations
+from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View, hits_one
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.capabilities import Capabilities
+from raftstorm.harness.run.config.limitations import find_limitations
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
+from raftstorm.harness.run.driver.monitor import Monitor
+from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.system import READY, UNAVAILABLE, System, traits
+from raftstorm.harness.world import World
+from raftstorm.harness.world.real import RealWorld
+
+FAULT_S: Final = 0.5
+POLL_S: Final = 0.1
+
+
+async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> None:
+    """Report each check as it completes. Raises RaftstormError if the cluster cannot be started."""
+    system = plugins.load("system", plan.experiment.system)
+    async with deploy_cluster(Deployment(plan, name, display, Progress(), lambda _: nullcontext()), system) as cluster:
+        world = RealWorld(0)
+        monitor = Monitor(world, system, cluster.nodes, lambda _: None, wall_base_ns=world.wall_base_ns)
+        nodes = {node.name: node for node in cluster.nodes}
+        monitor.start()
+        try:
+            async for check in _Diagnosis(plan, world, system, nodes, cluster.able(world, system), monitor).run():
+                report(check)
+        finally:
+            monitor.stop()
+
+
+@dataclass
+class _Diagnosis:
+    plan: Plan
+    world: World
+    system: System
+    nodes: dict[str, Node]
+    capabilities: Capabilities
+    monitor: Monitor
+
+    async def run(self) -> AsyncIterator[Check]:
+        healthy = await self._wait_healthy()
+        for node in self.nodes.values():
+            yield await self._check_node(node)
+        if (target := self._serving_node()) is None:
+            hint = 'status() must return "leader" for one node; without status(), a read must succeed'
+            yield Check("cluster", False, "no node leads or serves requests", hint)
+            return
+        if self.monitor.leader() is None:
+            yield Check("status", None, "not implemented; faults choose their targets at random")
+        async for check in check_operations(self.world, self.system, self.nodes[target]):
+            yield check
+        for kind in self.plan.kinds.values():
+            item = f"{kind.name} fault"
+            if not healthy:
+                yield Check(item, None, "not tried, because the cluster is unhealthy")
+                continue
+            ok, found = await self._try_fault(kind)
+            healthy = await self._wait_healthy()
+            found += "" if healthy else f"; the cluster did not recover: {describe_nodes(self.monitor)}"
+            hint = f"run with --nemesis {kind.name} to get the servers' logs, or leave this fault out"
+            yield Check(item, ok and healthy, found, hint)
+        limitations = find_limitations(self.plan.experiment, self.plan.inventory)
+        for name in plugins.names("fault"):
+            if limitation := limitations.get(plugins.load("fault", name).needs):
+                yield Check(f"{name} fault", None, f"unsupported: {limitation[1]}")
+
+    async def _wait_healthy(self) -> bool:
+        started = self.world.now()
+        deadline = started + max(traits(self.system).starts_within_s, LEADER_DEADLINE_S) * 1e9
+        while self.world.now() < deadline:
+            self.monitor.raise_error()
+            if self.monitor.caught_up(started) and self.monitor.is_ready():
+                return True
+            await self.world.sleep(POLL_S)
+        return False
+
+    def _serving_node(self) -> str | None:
+        statuses = self.monitor.view().items()
+        return next((name for name, status in statuses if status and status.role in ("leader", READY)), None)
+
+    async def _check_node(self, node: Node) -> Check:
+        status = self.monitor.view()[node.name]
+        item, found = f"node {node.name}", describe_status(status)
+        if status is not None:
+            return Check(item, status.role != UNAVAILABLE, found, "the port is open: check connect() and status()")
+        hint = f"the server must listen on port {node.layout.client_port}, and not only on localhost (see client_ports)"
+        with suppress(RaftstormError, KeyError):
+            log = await node.control.read_file(self.system.log_files(node)["node.log"])
+            found += "; its log ends with: " + " / ".join(log.decode(errors="replace").splitlines()[-3:])
+        return Check(item, False, found, hint)
+
+    async def _try_fault(self, kind: FaultKind) -> tuple[bool | None, str]:
+        """Inject and heal the first variant that hits a single node or link, if there is one."""
+        variant = min(kind.variants, key=lambda name: not hits_one(name))
+        view = View(tuple(self.nodes), self._serving_node())
+        try:
+            injection = kind.plan(variant, view, self.world.random(kind.name))
+            try:
+                begun = await injection.begin(kind.name, self.capabilities)
+                await self.world.sleep(FAULT_S)
+            finally:
+                ended = await injection.end(kind.name, self.capabilities)
+        except NoTarget as error:
+            return None, f"no target: {error}"
+        except RaftstormError as error:
+            return False, str(error)
+        if not begun.effective:
+            return False, f"had no effect: {begun.trouble}"
+        if not ended.effective:
+            return False, f"was not healed: {ended.trouble}"
+        return True, f"took effect on {', '.join(injection.targets)} and was healed"
