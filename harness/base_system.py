@@ -1,4 +1,4 @@
-"""What most systems under test have in common, for systems of your own: you write only five members."""
+"""A base class for systems whose servers the harness installs and starts."""
 
 from __future__ import annotations
 
@@ -20,9 +20,7 @@ from raftstorm.harness.world import World
 
 
 class BaseSystem(ABC):
-    """A `System` whose servers are started by `harness.shell.server.start_server`. Write `name`, `install`, `start`,
-    `connect` and `status`; everything else has a default that you can override (harness.system explains each
-    member)."""
+    """A `System` with defaults for everything except `name`, `install`, `start` and `connect`."""
 
     name: str
     packages: Sequence[str] = ()
@@ -31,15 +29,15 @@ class BaseSystem(ABC):
 
     @abstractmethod
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
-        """Brings what the server needs to every node, for example by `bring`."""
+        """Copy the server's files to every node, for example with `bring`."""
 
     @abstractmethod
     async def start(self, node: Node) -> int:
-        """Starts the server, by `start_server`, and returns its pid."""
+        """Start the server with `start_server` and return its pid."""
 
     @abstractmethod
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
-        """A session with one node. Annotate it with the class of your sessions: that shows what they can do."""
+        """Return a session with one node. The annotated return type determines the supported workloads."""
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         """Report a node as ready if an operation succeeds. Override this so that faults can target the leader."""
@@ -51,14 +49,13 @@ class BaseSystem(ABC):
         return Status(id=node.name, role=READY)
 
     async def bring(self, node: Node, files: Mapping[str, bytes]) -> None:
-        """Writes files on the node, by their paths below its folder of code, where servers start. Raises
-        ControlError."""
+        """Upload files to the node's code directory, where the server starts. Raises ControlError."""
         code = node.layout.code.lstrip("/")
         archive = pack({f"{code}/{path}": content for path, content in files.items()})
         await do(node, f"install {self.name}", "tar -x -C /", archive)
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Raises BadInput for a changed node, and for an unknown bug."""
+        """Raise BadInput for `--node-source` or an unknown bug."""
         if options.get("source") is not None:
             raise BadInput(f"--system {self.name} does not support --node-source: it does not run from source.")
         bug, bugs = options.get("bug"), self.bugs(options)

@@ -1,8 +1,7 @@
-"""Clients: they turn invocations into requests, and answers into outcomes.
+"""The interface of workload clients, which turn invocations into requests and responses into outcomes.
 
-The outcome contract: a call is `fail` only if it certainly did not happen. A write that timed out, or whose connection
-broke after sending, is `info`; a read that did not answer is `fail`. Clients never retry a write by themselves.
-Cancelling is never an outcome.
+An operation is `fail` only if it certainly had no effect. A write that timed out, or whose connection broke after
+sending, is `info`; a read without a response is `fail`. Clients never retry a write. Cancellation is not an outcome.
 """
 
 from __future__ import annotations
@@ -17,8 +16,7 @@ from raftstorm.harness.world import World
 
 
 class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What a generator asks a process to do. Leave out `time` (the earliest time at which to do it) and `process`: the
-    generator fills them in."""
+    """An operation for a process to perform. The generator fills in `process` and the earliest start `time`."""
 
     f: str
     key: str | None = None
@@ -29,7 +27,7 @@ class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The outcome: those fields of the completing event that the client knows."""
+    """The outcome of an operation, as far as the client knows it."""
 
     type: EventType
     value: Any = None
@@ -46,13 +44,12 @@ READ_ONLY: Final = ("read", "get", "contains", "watch", "catch-up")
 
 
 def is_read_only(f: str, value: Any) -> bool:
-    """Whether an operation changes nothing, so that one without an answer certainly had no effect. A transaction does
-    if it only reads."""
+    """Return whether an operation only reads, so that it has no effect even if its response is lost."""
     return f in READ_ONLY or (f == "txn" and all(step[0] == "r" for step in value))
 
 
 def keys_of(f: str, key: str | None, value: Any) -> Sequence[str]:
-    """The keys of an operation: its own, or those of a transaction's steps."""
+    """Return the operation's key, or all keys that a transaction touches."""
     if key is not None:
         return (key,)
     return tuple(dict.fromkeys(step[1] for step in value)) if f == "txn" else ()
@@ -68,4 +65,4 @@ class Client(Protocol):
 
 
 ClientFactory = Callable[[World, int], Client]
-"""Makes the client for a process, by its number. The client opens its connections itself, on first use."""
+"""Creates the client for a process number. Clients connect on first use."""

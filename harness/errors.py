@@ -1,10 +1,12 @@
 """The harness's exceptions.
 
-RaftstormError             something to tell the user, in one sentence, with exit code 3
-  BadInput                 what was asked for makes no sense, or does not exist
-  CannotRun                the environment lacks something: no engine, no image, an unreachable host
-    ControlError           a node could not be controlled (SSH broke): a problem of the harness, never a finding
-  HealFailed               faults that could not be lifted in time
+RaftstormError             reported to the user in one sentence, with exit code 3
+  BadInput                 an option or input file is invalid
+  CannotRun                a prerequisite is missing: the engine, an image, a host
+    PluginError            a plug-in raised an unexpected exception
+    ControlError           a node could not be controlled; a harness error, never a finding
+      ServerEnded          a server exited immediately
+  HealFailed               faults could not be healed in time
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ class ControlError(CannotRun):
 
 
 class ServerEnded(ControlError):
-    """A server that ended as soon as it was started. `last_line`: the last line of its output."""
+    """A server exited right after it was started. `last_line` is the last line of its output."""
 
     def __init__(self, node: str, said: str) -> None:
         lines = said.strip().splitlines()
@@ -42,9 +44,9 @@ class ServerEnded(ControlError):
 
 
 class HealFailed(RaftstormError):
-    """`troubles`: what is still wrong, each naming its node or fault."""
+    """Faults were still in effect at the deadline. Each entry of `troubles` names a node or fault."""
 
     def __init__(self, troubles: Sequence[str], deadline_s: float) -> None:
         self.troubles = tuple(troubles)
-        wrong = "; ".join(trouble.rstrip(".") for trouble in troubles)
-        super().__init__(f"The cluster could not be healed within {deadline_s:g} s: {wrong}.")
+        summary = "; ".join(trouble.rstrip(".") for trouble in troubles)
+        super().__init__(f"The cluster could not be healed within {deadline_s:g} s: {summary}.")

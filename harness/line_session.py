@@ -1,7 +1,7 @@
-"""Sessions with line-based servers: one request, one line; one answer, one line.
+"""A session base class for protocols with one line per request and one per response.
 
-This has the hard part of a session: knowing whether a failed request was sent. Until the server has said something,
-certainly nothing was, even if a port accepts connections for a dead server.
+A published port accepts connections even for a dead server, so no request is sent until the server has sent a line. Any
+failure before that is definite.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ T = TypeVar("T")
 
 
 class LineSession:
-    """The part of a `KeyValue` that is the same for all: write `read`, `write` and `cas` with `exchange`."""
+    """Manages the connection. Subclasses implement `read`, `write` and `cas` with `exchange`."""
 
     hello: bytes = b""
-    """For servers that do not speak first: a harmless request, whose answer shows that the server is alive."""
+    """A harmless request that proves the server is alive, for servers that send no greeting."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         self.session = session
@@ -30,8 +30,10 @@ class LineSession:
         self._guard = RequestGuard(world, self.close, lambda error, sent: type(error).__name__.lower())
 
     async def exchange(self, request: bytes, parse: Callable[[bytes], T]) -> T:
-        """The server's answer to a line (without its newline), as `parse` reads it; if `parse` raises ValueError, there
-        is no valid answer. Raises Definite if nothing was sent, otherwise Indefinite."""
+        """Send a line, without its newline, and return the parsed response.
+
+        Raises Definite if nothing was sent, and Indefinite after later failures, including a ValueError from `parse`.
+        """
         return await self._guard.run(self._round_trip(request, parse), self._timeout_s)
 
     async def _round_trip(self, request: bytes, parse: Callable[[bytes], T]) -> T:

@@ -1,17 +1,7 @@
-"""What a session can do besides reading and writing keys. Each ability is a small protocol; a system offers those that
-it supports.
+"""Optional groups of session operations, such as sets, queues, locks and transactions.
 
-    Sets, Counters, Queues, Streams, Locks, Ids
-                                            objects behind a key
-    Leases                                  locks that expire
-    KeptLocks                               locks that expire unless they are kept alive
-    Transactions                            several keys at once
-    Watches                                 getting events about writes
-    Retries                                 sending the same command again
-
-A workload names the protocols that its client calls (`needs`); whether a system offers them is checked before anything
-is started. Nothing is registered: a session offers a protocol by having its methods. As in `KeyValue`, every method
-raises Definite or Indefinite, and Refused if the object's state says no.
+A session supports a protocol simply by having its methods. Workloads list the protocols they use in `needs`, which is
+checked before the cluster starts. Every method may raise Definite, Indefinite or Refused.
 """
 
 from __future__ import annotations
@@ -29,21 +19,21 @@ from raftstorm.harness.workload import Workload
 
 @runtime_checkable
 class Sets(Protocol):
-    """Elements are strings or whole numbers."""
+    """Sets of strings or integers."""
 
     async def set_add(self, key: str, element: Any) -> Answer: ...
     async def set_remove(self, key: str, element: Any) -> Answer: ...
 
     async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Answer:
-        """True or false."""
+        """Return whether the element is in the set."""
 
     async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        """A list of all elements."""
+        """Return a list of all elements."""
 
 
 @runtime_checkable
 class Counters(Protocol):
-    """A counter begins at 0."""
+    """Integer counters that start at 0."""
 
     async def counter_add(self, key: str, amount: int) -> Answer: ...
     async def counter_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer: ...
@@ -51,35 +41,35 @@ class Counters(Protocol):
 
 @runtime_checkable
 class Queues(Protocol):
-    """First in, first out, or each element at least once (`harness.system.DeliversAgain`). Elements are not null."""
+    """Queues of non-null elements. They are FIFO unless the system sets `at_least_once`."""
 
     async def enqueue(self, key: str, element: Any) -> Answer: ...
 
     async def dequeue(self, key: str) -> Answer:
-        """The oldest element, None if there is none."""
+        """Remove and return the oldest element, or None if the queue is empty."""
 
     async def drain(self, key: str) -> Answer:
-        """A list of all elements, oldest first; the queue is then empty."""
+        """Remove all elements and return them, oldest first."""
 
 
 @runtime_checkable
 class Streams(Protocol):
-    """Messages in the order in which they were published. They stay."""
+    """Append-only message logs."""
 
     async def publish(self, key: str, message: Any, *, name: str | None = None) -> Answer:
-        """The message, with its place as `log_index`. Of messages with the same name, only one is stored."""
+        """Append a message and return its position as `log_index`. Messages are deduplicated by `name`."""
 
     async def published(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        """A list of all messages, oldest first."""
+        """Return all messages, oldest first."""
 
 
 @runtime_checkable
 class Locks(Protocol):
     async def acquire(self, key: str) -> Answer:
-        """The fencing token. Raises Refused if the lock is held."""
+        """Take the lock and return its fencing token. Raises Refused if the lock is held."""
 
     async def release(self, key: str, token: int) -> Answer:
-        """Raises Refused if it is not held with this token."""
+        """Release the lock. Raises Refused if it is not held with this token."""
 
 
 @runtime_checkable
@@ -87,62 +77,64 @@ class Leases(Locks, Protocol):
     """Locks that expire by themselves."""
 
     async def acquire_for(self, key: str, seconds: float) -> Answer:
-        """The fencing token of a hold that ends after this time, or later. Raises Refused if the lock is held."""
+        """Take the lock for at least `seconds` and return its fencing token. Raises Refused if it is held."""
 
 
 @runtime_checkable
 class KeptLocks(Locks, Protocol):
-    """Locks that expire when their holder has ended, as locks for mutual exclusion do."""
+    """Locks that expire when their holder stops renewing them."""
 
     async def acquire_kept(self, key: str, seconds: float) -> Answer:
-        """The fencing token of a hold that is kept alive in the background, until it is released or the session is
-        closed. It ends when the holder has not been heard of for this time, or longer. Raises Refused if the lock is
-        held."""
+        """Take the lock and return its fencing token. Raises Refused if it is held.
+
+        The session renews the lock until it is released or the session closes. It expires no sooner than `seconds`
+        after the last renewal.
+        """
 
 
 @runtime_checkable
 class Ids(Protocol):
     async def generate(self) -> Answer:
-        """An id that is never issued again."""
+        """Return an id that has never been issued before."""
 
 
 @runtime_checkable
 class Transactions(Protocol):
     async def transact(self, steps: Sequence[Sequence[Any]]) -> Answer:
-        """The steps, with what they read: `["r", key, None]`, `["w", key, value]`, `["append", key, element]`, and for
-        counters `["add", key, amount]` and the condition `["at-least", key, number]`. Either all take effect, at once,
-        or none: raises Refused if a condition does not hold."""
+        """Execute the steps atomically and return them with the results of reads filled in.
+
+        A step is `["r", key, None]`, `["w", key, value]`, `["append", key, element]`, `["add", key, amount]` or the
+        condition `["at-least", key, number]`. Raises Refused if a condition is false.
+        """
 
     async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Answer:
-        """The values of the keys at one moment."""
+        """Return the values of the keys from a single snapshot."""
 
 
 @runtime_checkable
 class Claims(Protocol):
-    """Names that get an owner once. Each owner is written to a key of its own, so whoever claims a name has to look at
-    a whole range of keys."""
+    """Names that can be claimed once. Each owner has its own key, so a claim must check a whole key range."""
 
     async def claim(self, key: str, owner: int) -> Answer:
-        """Writes the owner, if no other is there. Raises Refused if there is one."""
+        """Record the owner. Raises Refused if the name already has one."""
 
     async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        """All that are there, a list: one, or none."""
+        """Return a list of the name's owners, which should have at most one entry."""
 
 
 @runtime_checkable
 class Watches(Protocol):
-    """Answers are lists of events, `[index, key, value]`, in order."""
+    """Change notifications, returned as ordered lists of `[index, key, value]`."""
 
     async def watch(self, prefix: str, *, after: int, seconds: float) -> Answer:
-        """What was written to keys that begin with `prefix` after this index. Returns as soon as there are events;
-        after this many seconds without any, an empty list. The next call continues where this one ended."""
+        """Return the writes under `prefix` after index `after`, waiting up to `seconds` for the first one."""
 
     async def watch_to_newest(self, prefix: str) -> Answer:
-        """The same from the beginning, up to the newest write at this moment."""
+        """Return all writes under `prefix`, from the first to the most recent."""
 
 
 class Number(msgspec.Struct, frozen=True, gc=False):
-    """Identifies a command that is sent again. `opened`: where its session began, for systems that need it."""
+    """Identifies a command across retries. `opened` is the log index at which its session started."""
 
     session: str
     seq: int
@@ -151,17 +143,19 @@ class Number(msgspec.Struct, frozen=True, gc=False):
 
 @runtime_checkable
 class Retries(Protocol):
-    """Commands have a number. Of all commands with the same number, through any session, only one takes effect."""
+    """Deduplicated commands: of all commands with the same id, from any session, only one takes effect."""
 
     async def next_number(self, session: str | None = None) -> Number:
-        """For one command: this session's next number, or the first of a separate session, which no later command makes
-        stale. Sends nothing, except to open a connection. Raises Definite."""
+        """Allocate a command id without sending the command. Raises Definite.
+
+        With `session`, return the first id of that separate session, which later commands cannot make stale.
+        """
 
     def numbered(self, number: Number) -> Any:
-        """This session with a fixed number for its only command. It has the same methods."""
+        """Return a view of this session that sends its command with the given id."""
 
 
-_WORDS: Final[dict[type, str]] = {
+_DESCRIPTIONS: Final[dict[type, str]] = {
     Registers: "keys with values",
     Sets: "sets",
     Counters: "counters",
@@ -190,7 +184,7 @@ _BASIC_WORKLOADS: Final[dict[type, str]] = {
 
 
 def offers(system: System, capability: type) -> bool:
-    """Whether the system's sessions have all methods of a protocol, according to the annotated class of `connect`."""
+    """Return whether the system's session class has all methods of a protocol."""
     session = getattr(system, "session_class", None) or get_type_hints(type(system).connect).get("return", KeyValue)
     return isinstance(session, type) and issubclass(session, capability)
 
@@ -205,26 +199,24 @@ def supported_workloads(system: System, read_mode: str | None = None, *, every_t
 
 
 def lacking(system: System) -> Mapping[str, str]:
-    """What cannot be done to a system's nodes although the place could (fields of `harness.cluster.Capabilities`), and
-    why: the end of a sentence."""
+    """Return the capabilities that a system does not support, each with the reason."""
     members = {} if isinstance(system, ChangesMembers) else {"membership": "it offers no way to change its membership"}
-    lost = (
+    replacements = (
         {}
         if not members and isinstance(system, ReplacesNodes)
         else {"replacements": "it offers no way to replace a lost node"}
     )
-    return {**members, **lost, **system.lacks}
+    return {**members, **replacements, **system.lacks}
 
 
 def among_all(workload: Workload, system: System) -> bool:
-    """Whether `--workload all` includes this one."""
-    fits = all(offers(system, need) for need in getattr(workload, "needs", ()))
-    return fits and not getattr(workload, "by_name", False)
+    """Return whether `--workload all` includes this workload for the system."""
+    supported = all(offers(system, need) for need in getattr(workload, "needs", ()))
+    return supported and not getattr(workload, "by_name", False)
 
 
 def check(workloads: Sequence[Workload], system: System, read_mode: str | None = None) -> None:
-    """Raises BadInput for a workload that needs what the system does not offer. `read_mode`: the experiment's, None for
-    each workload's own."""
+    """Raise BadInput if the system does not support a workload. A `read_mode` of None means each one's default."""
     for workload in workloads:
         mode = read_mode or getattr(workload, "reads", READ_MODES[0])
         if mode not in system.read_modes:
@@ -232,7 +224,7 @@ def check(workloads: Sequence[Workload], system: System, read_mode: str | None =
                 f"The workload {workload.name} cannot run on the system {system.name} with {mode} reads: "
                 f"it has {', '.join(system.read_modes)} ones."
             )
-        missing = [_words(need) for need in getattr(workload, "needs", ()) if not offers(system, need)]
+        missing = [_describe(need) for need in getattr(workload, "needs", ()) if not offers(system, need)]
         if missing:
             raise BadInput(
                 f"The workload {workload.name} cannot run on the system {system.name}: it needs {', '.join(missing)}, "
@@ -240,5 +232,5 @@ def check(workloads: Sequence[Workload], system: System, read_mode: str | None =
             )
 
 
-def _words(capability: type) -> str:
-    return _WORDS.get(capability, capability.__name__)
+def _describe(capability: type) -> str:
+    return _DESCRIPTIONS.get(capability, capability.__name__)

@@ -1,7 +1,4 @@
-"""A system under test: how to install, start and inspect it, and how to talk to it.
-
-The bundled Raft node is one (`harness.systems.raft`); others are added by the entry point group `raftstorm.systems`.
-"""
+"""The interface of a system under test: how to install, start, inspect and connect to it."""
 
 from __future__ import annotations
 
@@ -41,48 +38,47 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
 
 
 class Bug(msgspec.Struct, kw_only=True, frozen=True):
-    """A deliberate bug of a system's nodes. Only its name and description are required."""
+    """A deliberate bug that a system's nodes can be started with. Only the name and description are required."""
 
     name: str
     description: str
     breaks: str = ""
-    """The broken rule, and its source."""
+    """The invariant that the bug violates, and its source."""
     group: str = ""
     checks: tuple[str, ...] = ()
     """The kinds of check that should find it."""
     found_by: dict[str, str] = {}
-    """Options of `raftstorm run` with which it should show, in addition to the defaults."""
+    """Extra options of `raftstorm run` that should expose the bug."""
     simulator_only: str | None = None
-    """Why a cluster of containers cannot show it."""
+    """Why real nodes cannot expose the bug."""
     report: str | None = None
-    """Where such a mistake was reported publicly."""
+    """A public report of such a bug in a real system."""
 
 
 class Answer(msgspec.Struct, kw_only=True, frozen=True, gc=False):
-    """A definite answer. A cas that did not match has matched=False and `value` the value seen."""
+    """The result of a completed operation. A failed compare-and-set has `matched=False` and the value it found."""
 
     value: Any = None
     matched: bool = True
     log_index: int | None = None
     session: str | None = None
-    """The session of the command, if it was not this one (the command was sent again for another)."""
+    """The session that owns the command, if this call resent another session's command."""
 
 
 class Definite(Exception):
-    """It certainly did not happen. `str(error)` is a kebab-case reason."""
+    """The operation certainly had no effect. `str(error)` is a short kebab-case reason."""
 
 
 class Refused(Definite):
-    """The system did what it was asked to, and its state said no: the lock is held, the account is too low."""
+    """The system processed the request and rejected it, for example because the lock is held."""
 
 
 class Indefinite(Exception):
-    """It may have happened, may still happen, or never will."""
+    """The outcome is unknown: the operation may have taken effect, or may still do so later."""
 
 
 class Session(Protocol):
-    """A session with one node. What it can do is in `harness.session`. Every method there raises Definite or
-    Indefinite."""
+    """A connection to one node. `harness.session` lists its possible operations, which raise Definite or Indefinite."""
 
     session: str
 
@@ -91,7 +87,7 @@ class Session(Protocol):
 
 @runtime_checkable
 class Registers(Protocol):
-    """Keys with values."""
+    """Read, write and compare-and-set on individual keys."""
 
     async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer: ...
     async def write(self, key: str, value: Any) -> Answer: ...
@@ -104,89 +100,93 @@ class KeyValue(Session, Registers, Protocol):
 
 @runtime_checkable
 class Demanding(Protocol):
-    """A system whose nodes need something that a host may lack (node images have it)."""
+    """A system with prerequisites that SSH hosts or the local machine may be missing."""
 
     def demands(self) -> Mapping[str, str]:
-        """The requirements: a name that tells people what to install -> a shell command that succeeds if it is
-        there."""
+        """Map a description of each prerequisite to a shell command that succeeds if it is met."""
 
 
 class Program(msgspec.Struct, frozen=True):
-    """A server program: the command that starts it, and the Debian package that brings it."""
+    """A server executable and the Debian package that provides it."""
 
     command: str
     package: str
 
     @property
     def test(self) -> str:
-        """A shell command that succeeds where it is installed."""
+        """A shell command that succeeds if the executable is installed."""
         return f"command -v {self.command}"
 
 
 class System(Protocol):
+    """The required members of a system. `Traits` lists the optional attributes."""
+
     @property
     def name(self) -> str: ...
 
     @property
     def packages(self) -> Sequence[str]:
-        """Debian packages that its nodes need, in addition to those of every node: containers get an image with
-        them."""
+        """Debian packages to add to the node image."""
 
     @property
     def read_modes(self) -> Sequence[str]:
-        """Those of `harness.client.READ_MODES` that its sessions support."""
+        """The entries of `harness.client.READ_MODES` that sessions support."""
 
     @property
     def lacks(self) -> Mapping[str, str]:
-        """What cannot be done to its nodes although the place could (fields of `harness.cluster.Capabilities`), and
-        why: the end of a sentence."""
+        """Unsupported capabilities (fields of `Capabilities`), each with a lower-case reason for error messages."""
 
     def checkers(self) -> Sequence[Checker]:
-        """What must hold of its nodes' logs and traces, whatever clients saw."""
+        """Return the checkers for the nodes' logs and traces."""
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Raises BadInput, in one sentence, for invalid options, before anything is started."""
+        """Raise BadInput if the options are invalid. This runs before any node is started."""
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
-        """Brings configuration (and, with options["source"], changed code) to every node. `options["bug"]` names a
-        deliberate bug. Raises BadInput, ControlError."""
+        """Copy the configuration to every node. Raises BadInput or ControlError.
+
+        `options["source"]` is a directory with modified server code, and `options["bug"]` names a deliberate bug.
+        """
 
     async def start(self, node: Node) -> int:
-        """Starts the server process and returns its pid. It need not be ready yet. Raises ServerEnded if it ends at
-        once (because it refuses to run from what its disk has), and ControlError."""
+        """Start the server and return its pid, without waiting until it is ready.
+
+        Raises ServerEnded if it exits immediately, for example over corrupt data, or ControlError.
+        """
 
     async def pid(self, node: Node) -> int | None:
-        """The pid of the running (or stopped, SIGSTOP) server process."""
+        """Return the pid of the running or paused server, or None if there is none."""
 
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
-        """A session that dials on first use; each call is limited by `timeout_s`. Annotate the method with the class of
-        the system's sessions: `harness.session` looks there for what they can do."""
+        """Return a session that connects on first use and limits each call to `timeout_s`.
+
+        Annotate the return type: that class determines which workloads the system supports.
+        """
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """None if the node does not answer in time."""
+        """Return the node's status, or None if it does not respond in time."""
 
     def log_files(self, node: Node) -> Mapping[str, str]:
-        """Name in the run folder (nodes/NAME/...) -> path on the node: logs, and `trace.jsonl`."""
+        """Map file names in the run's nodes/NAME/ directory to the paths on the node to collect them from."""
 
     def bugs(self, options: Mapping[str, Any]) -> Mapping[str, Bug]:
-        """Deliberate bugs with which nodes can be started, by name (those of options["source"], if that is given).
-        Raises BadInput."""
+        """Return the deliberate bugs by name, taken from `options["source"]` if it is set. Raises BadInput."""
 
 
 @runtime_checkable
 class TellsVersion(Protocol):
-    """A system whose servers say which version they are, so that runs can be told apart by it."""
+    """A system whose servers report their version, which each run records."""
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
-        """None if the node does not answer in time."""
+        """Return the server's version, or None if it does not respond in time."""
 
 
 class Held(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a node holds of one part of its state, once it has applied the log up to this index."""
+    """A summary of one node's replicated state after it has applied the log up to `applied`."""
 
     applied: int
     content: dict[str, int | str]
-    """Whatever must be the same for all nodes: a revision, a number of messages, a hash."""
+    """Values that must be equal on all nodes at this index, such as a revision or a hash."""
     entries: dict[str, str] = {}
     """Immutable items, such as messages by sequence number. All nodes that have an item must agree on it, even if they
     have applied different indexes."""
@@ -197,25 +197,24 @@ class TellsState(Protocol):
     """A system whose nodes can be compared with each other."""
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
-        """By part: one for each log that the nodes replicate. None if the node does not answer in time, or while it is
-        still applying entries."""
+        """Return one summary per replicated log, or None if the node is unresponsive or still applying entries."""
 
 
 @runtime_checkable
 class ChangesMembers(Protocol):
-    """A system whose nodes can leave the cluster and come back: it offers this by having the method."""
+    """A system that supports removing nodes from the cluster and adding them back."""
 
     def membership(self, world: World, nodes: Sequence[Node]) -> Membership: ...
 
 
 @runtime_checkable
 class ReplacesNodes(Protocol):
-    """A system whose nodes can be lost with all their data, and replaced: it offers this by having the method."""
+    """A system that supports replacing a node that has lost all its data."""
 
     def replacements(
         self, world: World, nodes: Sequence[Node], processes: Processes, membership: Membership
     ) -> Replacements:
-        """`membership`: its own, which other faults change too."""
+        """Return the replacement capability. `membership` is shared with membership faults."""
 
 
 @dataclass(frozen=True, kw_only=True)

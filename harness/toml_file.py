@@ -1,4 +1,4 @@
-"""Reads TOML files that people write. Errors are clear sentences, with the line where a table begins."""
+"""Read hand-written TOML files, and report errors with their line numbers."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from raftstorm.harness.errors import BadInput
 
 MB: Final = 1_000_000
 MOST_MB: Final = 1
-"""Of a file that people write by hand."""
+"""The default size limit of a file."""
 MOST_PARTS: Final = 16
-"""Of a dotted key. The parser's memory grows with their square."""
+"""The limit on the parts of a dotted key. The parser's memory use is quadratic in their number."""
 _PART: Final = r"""(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')"""
 _TOKEN: Final = re.compile(
     rf"""(?P<deep>(?:{_PART}[ \t]*+\.[ \t]*+){{{MOST_PARTS}}})
@@ -28,7 +28,7 @@ _TOKEN: Final = re.compile(
 
 
 def check_names(table: Mapping[str, Any], allowed: Iterable[str], what: str) -> None:
-    """Raises BadInput for an unknown name in a table, in a sentence without its full stop."""
+    """Raise BadInput for an unknown key in a table. The message has no full stop, so callers can embed it."""
     known = list(allowed)
     for name in table:
         if name not in known:
@@ -39,7 +39,7 @@ def check_names(table: Mapping[str, Any], allowed: Iterable[str], what: str) -> 
 
 @dataclass(frozen=True)
 class TomlFile:
-    """`what` and `path` begin every sentence about it."""
+    """A parsed file. Error messages start with `what`, such as "The schedule", and `path`."""
 
     what: str
     path: str
@@ -47,10 +47,10 @@ class TomlFile:
     content: dict[str, Any]
 
     def tables(self, name: str) -> list[dict[str, Any]]:
-        """The [[name]] tables. Raises BadInput if that is something else."""
+        """Return the [[name]] tables. Raises BadInput if the key has another type."""
         value = self.content.get(name, [])
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
-            raise BadInput(f"{self} does not fit: write [[{name}]], with two brackets, above each {name}.")
+            raise BadInput(f"{self} is invalid: write [[{name}]], with two brackets, above each {name}.")
         return value
 
     def places(self, name: str) -> list[str]:
@@ -65,8 +65,10 @@ class TomlFile:
         ]
 
     def place_of(self, header: str, number: int, words: Sequence[str]) -> str:
-        """Where one of these words stands in the table of this number, from 0, with this header ("" for what is above
-        all tables): " (line 12)". Of the table itself where it has none of them; nothing where that is not found."""
+        """Return " (line N)" for the first of `words` in the `number`-th table with this header.
+
+        An empty header means the top level. Falls back to the table's own line, or to "" if the table is not found.
+        """
         begins = [match.start() for match in re.finditer(r"^[ \t]*\[.*$", self.text, re.MULTILINE)] + [len(self.text)]
         own = [at for at in begins[:-1] if self.text[at:].lstrip(" \t").startswith(header)] if header else [0]
         if number >= len(own):
@@ -76,17 +78,17 @@ class TomlFile:
         return f" (line {self.text.count(chr(10), 0, next((at for at in found if at >= 0), begin)) + 1})"
 
     def error(self, place: str, why: str) -> BadInput:
-        """The error for one place in the file; `why` may lack its full stop."""
-        return BadInput(f"{self} does not fit at {place}: {why[0].lower()}{ended(why[1:])}")
+        """Build the error for one location in the file."""
+        return BadInput(f"{self} is invalid at {place}: {why[0].lower()}{ended(why[1:])}")
 
     def __str__(self) -> str:
         return f"{self.what} {self.path}"
 
 
 def read_toml(what: str, path: str, most_mb: int = MOST_MB) -> TomlFile:
-    """`what`: "The schedule". Raises BadInput."""
+    """Read and parse a file. `what` describes it in errors, as in "The schedule". Raises BadInput."""
     try:
-        text = _with_line_ends(text_of(_bytes(Path(path), most_mb)))
+        text = _normalize_newlines(text_of(_read_limited(Path(path), most_mb)))
         if deep := next((match for match in _TOKEN.finditer(text) if match["deep"]), None):
             line = text.count("\n", 0, deep.start()) + 1
             raise BadInput(f"{what} {path} has a key of more than {MOST_PARTS} parts at line {line}.")
@@ -100,12 +102,12 @@ def read_toml(what: str, path: str, most_mb: int = MOST_MB) -> TomlFile:
     except RecursionError:
         raise BadInput(f"{what} {path} has too many brackets inside each other.") from None
     except tomllib.TOMLDecodeError as error:
-        raise BadInput(f"{what} {path} is not TOML: {_hinted(str(error))}.") from error
+        raise BadInput(f"{what} {path} is not TOML: {_add_hint(str(error))}.") from error
     except ValueError as error:  # more digits than Python takes
         raise BadInput(f"{what} {path} has a number of more than {sys.get_int_max_str_digits()} digits.") from error
 
 
-def _with_line_ends(text: str) -> str:
+def _normalize_newlines(text: str) -> str:
     """Some programs end lines with only a carriage return, which TOML does not allow."""
     return text if "\n" in text else text.replace("\r", "\n")
 
@@ -114,10 +116,10 @@ _HINTS: Final = {
     "Invalid value": 'text needs straight quotes, as in "sim"',
     "Cannot overwrite a value": "it was given before",
 }
-"""How the parser's message begins -> what has most likely happened."""
+"""Likely causes, keyed by the start of the parser's message."""
 
 
-def _hinted(sentence: str) -> str:
+def _add_hint(sentence: str) -> str:
     return next((f"{sentence}: {hint}" for begin, hint in _HINTS.items() if sentence.startswith(begin)), sentence)
 
 
@@ -125,7 +127,7 @@ class _TooLong(Exception):
     pass
 
 
-def _bytes(path: Path, most_mb: int) -> bytes:
+def _read_limited(path: Path, most_mb: int) -> bytes:
     """Reads no more than is allowed: the path may name a device, or a pipe that never ends."""
     with path.open("rb") as file:
         data = file.read(most_mb * MB + 1)
@@ -135,5 +137,5 @@ def _bytes(path: Path, most_mb: int) -> bytes:
 
 
 def ended(sentence: str) -> str:
-    """With a full stop, if it does not end with one."""
+    """Add a full stop unless the sentence already ends with punctuation."""
     return sentence if sentence.endswith((".", "?")) else f"{sentence}."

@@ -1,7 +1,7 @@
-"""Workloads: what clients do, together with what must hold.
+"""The interface of workloads, which combine client operations with the checkers for them.
 
-A workload is an object that satisfies `Workload`, found by the entry point group `raftstorm.workloads`. Several
-workloads can share a run: each has its own keys and its own processes.
+Workloads are registered in the entry point group `raftstorm.workloads`. Several can share a run, each with its own keys
+and processes.
 """
 
 from __future__ import annotations
@@ -23,27 +23,29 @@ from raftstorm.harness.system import System
 @dataclass(frozen=True)
 class WorkloadOptions:
     read_mode: str | None = None
-    """None: the workload's own default."""
+    """The mode of reads. None selects the workload's default."""
     judge_reads: str | None = None
-    """The read mode whose promise is used to judge all reads. None: each is judged by its own."""
+    """Check all reads against this mode's guarantee. With None, each read is checked against its own."""
     keys: int = 5
-    """Keys in use at once."""
+    """The number of keys in use at a time."""
     ops_per_key: int = 200
     """After this many operations a key is retired and a new one replaces it."""
     call_timeout_s: float = 5.0
     extra: Mapping[str, str] = field(default_factory=dict)
     at_least_once: bool = False
-    """What the system's queues promise (`harness.system.DeliversAgain`)."""
+    """True if the system's queues may redeliver and reorder elements."""
     lease_share: float | None = 0.9
-    """What is left of a lease's time, by a true clock, where nodes' clocks run as fast as nodes have to expect. None:
-    they run faster than that, and no lease need last."""
+    """The fraction of its TTL that a lease must last in real time, allowing for clock drift. None disables the check,
+    for runs whose drift exceeds the bound that nodes assume.
+    """
     omitted_operations: Sequence[str] = ()
     """Session methods that the system does not have, such as "cas"."""
 
 
 class Workload(Protocol):
-    """Optional members: `needs`, the protocols of `harness.session` that its client calls; `reads`, its own default
-    read mode, if that is not linearizable; and `by_name`, whether `--workload all` leaves it out."""
+    """A workload. It may also define `needs` (the session protocols it uses), `reads` (its default read mode) and
+    `by_name` (True to exclude it from `--workload all`).
+    """
 
     @property
     def name(self) -> str: ...
@@ -51,21 +53,20 @@ class Workload(Protocol):
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory: ...
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
-        """The client operations for this many processes, without rate and time limit, which the runner adds."""
+        """Return the operations of the main phase. The runner adds the rate and the time limit."""
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
-        """Reads at the end, when all faults have been lifted. `keys`: all keys of the run so far, oldest first
-        (`Interpreter.keys`); those of other workloads are ignored."""
+        """Return the final reads, which run after healing. `keys` has the keys of all workloads, oldest first."""
 
     def owns(self, operation: Operation) -> bool:
         """Whether an operation of a mixed history belongs to this workload (by its key)."""
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
-        """They get histories with only this workload's operations."""
+        """Return the checkers, which see only this workload's operations."""
 
 
 def owner(workloads: Sequence[Workload], invocation: Invocation) -> int | None:
-    """The workload to which an operation belongs, by its key; None if there is none."""
+    """Return the index of the workload that owns an invocation's key, or None."""
     event = Event(
         index=0,
         time=0,

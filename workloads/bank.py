@@ -26,9 +26,9 @@ MOST_MOVED: Final = 60
 
 
 def transfers(number: int, context: Context) -> Invocation:
-    paying = context.dice.below(len(ACCOUNTS))
-    paid = (paying + 1 + context.dice.below(len(ACCOUNTS) - 1)) % len(ACCOUNTS)
-    moved: dict[str, Any] = {"from": ACCOUNTS[paying], "to": ACCOUNTS[paid]}
+    source = context.dice.below(len(ACCOUNTS))
+    target = (source + 1 + context.dice.below(len(ACCOUNTS) - 1)) % len(ACCOUNTS)
+    moved: dict[str, Any] = {"from": ACCOUNTS[source], "to": ACCOUNTS[target]}
     return Invocation(f="transfer", value={**moved, "amount": 1 + context.dice.below(MOST_MOVED)})
 
 
@@ -42,18 +42,18 @@ async def call(session: Transactions, invocation: Invocation, min_index: int) ->
         return await transfer(session, f"{bank}/", **{f"{name}_": part for name, part in invocation.value.items()})
     assert invocation.read is not None
     keys = [f"{bank}/{account}" for account in ACCOUNTS]
-    answer = await session.read_together(keys, mode=invocation.read, min_index=min_index)
-    balances = {account: BEGINS_WITH + (moved or 0) for account, moved in zip(ACCOUNTS, answer.value, strict=True)}
-    return Answer(value=balances, log_index=answer.log_index)
+    response = await session.read_together(keys, mode=invocation.read, min_index=min_index)
+    balances = {account: BEGINS_WITH + (moved or 0) for account, moved in zip(ACCOUNTS, response.value, strict=True)}
+    return Answer(value=balances, log_index=response.log_index)
 
 
 async def transfer(session: Transactions, bank: str, from_: str, to_: str, amount_: int) -> Answer:
     enough = ["at-least", bank + from_, amount_ - BEGINS_WITH]
     try:
-        answer = await session.transact([enough, ["add", bank + from_, -amount_], ["add", bank + to_, amount_]])
+        response = await session.transact([enough, ["add", bank + from_, -amount_], ["add", bank + to_, amount_]])
     except Refused as refused:
         raise Refused("insufficient" if str(refused) == "condition-failed" else str(refused)) from refused
-    return Answer(log_index=answer.log_index)
+    return Answer(log_index=response.log_index)
 
 
 def promises(options: WorkloadOptions) -> Sequence[Checker]:

@@ -1,10 +1,8 @@
-"""claims: clients claim names, each of which may get one owner.
+"""claims: clients race to claim names, each of which may have only one owner.
 
-An owner is written to a key of its own, on the condition that no key of the name has a value. So two claims never write
-the same key: only a system that judges conditions on whole ranges of keys, at one moment with the write, keeps the
-second one out. (Jepsen's test for G2 does the same with two tables.)
-
-To the checkers a name is a register that is set once, from nothing to its owner.
+A claim writes its own key on the condition that the name's key range is empty. Two claims never write the same key, so
+only atomic range predicates prevent a second owner (like Jepsen's G2 test). Checkers treat a name as a write-once
+register.
 """
 
 from __future__ import annotations
@@ -23,7 +21,7 @@ from raftstorm.workloads.objects import ENOUGH, Objects, half_read, mode_of, rea
 from raftstorm.workloads.promises import checkers_of
 
 OPERATIONS: Final = 8
-"""On a name. Only those that come together at the beginning can both find it free."""
+"""The number of operations per name. It is small because only the first claims can race."""
 
 
 def claims(number: int, context: Context) -> Invocation:
@@ -39,12 +37,12 @@ async def call(session: Claims, invocation: Invocation, min_index: int) -> Answe
     if invocation.f == "cas":
         return await session.claim(invocation.key, invocation.value[1])
     assert invocation.read is not None
-    answer = await session.owners(invocation.key, mode=invocation.read, min_index=min_index)
-    return Answer(value=_one_of(answer.value), log_index=answer.log_index)
+    response = await session.owners(invocation.key, mode=invocation.read, min_index=min_index)
+    return Answer(value=_one_of(response.value), log_index=response.log_index)
 
 
 def _one_of(owners: Sequence[Any]) -> Any:
-    """The owner, None if there is none. Several are a value that nobody wrote."""
+    """Return the owner or None. Several owners are returned as a list, which checkers flag as never written."""
     return owners[0] if len(owners) == 1 else list(owners) or None
 
 

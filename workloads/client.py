@@ -1,11 +1,10 @@
-"""A client of a system: one process's sessions, and what their answers mean.
+"""The client that all workloads share: it manages a process's sessions and turns responses into outcomes.
 
-A workload provides a function of session, invocation and index (`Call`) that turns its operations into calls.
-Everything else is here, for all workloads. A `Definite` error is `fail`: it certainly did not happen. An `Indefinite`
-one is `info` for operations that change something, and `fail` for reads. Nothing is ever sent twice.
+A workload supplies a `Call` that maps invocations to session methods. `Definite` errors become `fail`. `Indefinite`
+ones become `info`, or `fail` for reads. Nothing is retried.
 
-The client remembers the highest log index that it has seen in its writes and reads. Sequential reads carry it, so that
-a node that has not got that far waits. That is why such reads include the process's own writes and never go back.
+Sequential reads carry the highest log index that the client has seen, and a lagging node waits for it. This provides
+read-your-writes and monotonic reads.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ BACK_OFF_S: Final = 0.1
 """How long to wait after a definite failure before reporting it."""
 
 Call = Callable[[Any, Invocation, int], Awaitable[Answer]]
-"""Turns an invocation into a call of a session. The index is for sequential reads. May raise Definite, Indefinite."""
+"""Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
 
 
 async def registers(session: Registers, invocation: Invocation, min_index: int) -> Answer:
-    """Reads, writes and compare-and-sets."""
+    """Perform a read, write or compare-and-set."""
     key = invocation.key
     assert key is not None
     if invocation.f == "read":
@@ -49,14 +48,14 @@ def client_factory(
     """Process p uses node p mod n. With `spread_reads` its reads go to all nodes in turn, beginning with that one."""
 
     def open_client(world: World, process: int) -> Client:
-        placed = [nodes[(process + place) % len(nodes)] for place in range(len(nodes))]
-        return SessionClient(system, world, placed, call, f"c-{process}", timeout_s, spread_reads)
+        rotated = [nodes[(process + offset) % len(nodes)] for offset in range(len(nodes))]
+        return SessionClient(system, world, rotated, call, f"c-{process}", timeout_s, spread_reads)
 
     return open_client
 
 
 class SessionClient:
-    """`nodes`: the process's own node first. Connections are dialled on first use."""
+    """One process's client. The first of `nodes` is its own node. Sessions are opened on first use."""
 
     def __init__(
         self,
@@ -77,24 +76,24 @@ class SessionClient:
         self._spread_reads = spread_reads
         self._sessions: dict[str, Session] = {}
         self._reads = 0
-        self._highest = 0
+        self._highest_index = 0
 
     async def invoke(self, invocation: Invocation) -> Completion:
         node = self._node_for(invocation)
-        min_index = self._highest if invocation.read == SEQUENTIAL else None
+        min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
-            answer = await self._ask(node, invocation, min_index)
+            response = await self._request(node, invocation, min_index)
         except Refused as error:
             return self._completion(EventType.FAIL, node, min_index, str(error))
         except Definite as error:
-            # It comes at once: without a pause, the processes of a dead node would use up all operations.
+            # Without a back-off, clients of a dead node would fail so fast that they use up the whole rate.
             await self._world.sleep(BACK_OFF_S)
             return self._completion(EventType.FAIL, node, min_index, str(error))
         except Indefinite as error:
             outcome = EventType.FAIL if is_read_only(invocation.f, invocation.value) else EventType.INFO
             return self._completion(outcome, node, min_index, str(error))
-        self._highest = max(self._highest, answer.log_index or 0)
-        return self._ok(invocation, answer, node, min_index)
+        self._highest_index = max(self._highest_index, response.log_index or 0)
+        return self._ok(invocation, response, node, min_index)
 
     async def close(self) -> None:
         for session in self._sessions.values():
@@ -107,22 +106,22 @@ class SessionClient:
         self._reads += 1
         return self._nodes[(self._reads - 1) % len(self._nodes)]
 
-    async def _ask(self, node: Node, invocation: Invocation, min_index: int | None) -> Answer:
+    async def _request(self, node: Node, invocation: Invocation, min_index: int | None) -> Answer:
         session = self._sessions.get(node.name)
         if session is None:
             session = self._system.connect(self._world, node, timeout_s=self._timeout_s, session=self._session)
             self._sessions[node.name] = session
         return await self._call(session, invocation, min_index or 0)
 
-    def _ok(self, invocation: Invocation, answer: Answer, node: Node, min_index: int | None) -> Completion:
+    def _ok(self, invocation: Invocation, response: Answer, node: Node, min_index: int | None) -> Completion:
         return Completion(
             type=EventType.OK,
-            value=invocation.value if invocation.f == "cas" or answer.value is None else answer.value,
-            actual=msgspec.UNSET if answer.matched else answer.value,
+            value=invocation.value if invocation.f == "cas" or response.value is None else response.value,
+            actual=msgspec.UNSET if response.matched else response.value,
             node=node.name,
-            log_index=answer.log_index,
+            log_index=response.log_index,
             min_index=min_index,
-            session=answer.session or self._session,
+            session=response.session or self._session,
         )
 
     def _completion(self, outcome: EventType, node: Node, min_index: int | None, error: str) -> Completion:

@@ -2,7 +2,7 @@
 
 Each process writes through its own node, which forwards to the leader, and reads from every node in turn, at the
 sequential level unless the experiment asks for another. It sends the highest log index that it has seen, and must read
-its own writes and never go back. All keys together have one order, so they are judged together.
+its own writes and never go back. All keys together have one order, so they are checked together.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from raftstorm.workloads.registers import Shares, final_reads, is_key, registers
 PREFIX: Final = "f"
 SHARES: Final = Shares(write=0.3)
 MINIMUM: Final = {"read": 10, "write": 5}
-"""With fewer ok operations than these, a run proves nothing."""
+"""A run with fewer successful operations than this is inconclusive."""
 
 
 @dataclass(frozen=True)

@@ -1,9 +1,7 @@
-"""leases: locks that expire.
+"""leases: locks that expire after a time to live.
 
-They are acquired and released like those of the workload lock, but a hold ends when the lock's time to live is over.
-Holders sometimes take longer: then somebody else gets the lock while the old holder still believes that it has it,
-which is why there are fencing tokens. So the promise is about tokens: each is greater than those before it, and an old
-one releases nothing. And a lease lasts: nobody else gets the lock before its time is over, unless it was released.
+A slow holder may still believe that it has an expired lock, so the guarantees concern fencing tokens: each is greater
+than all earlier ones, and an old token releases nothing. An unreleased lease must also last for its full TTL.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ TTL_S: Final = 1.0
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    """A lease in an unknown state expires, so its key need not be given up."""
+    """Generate lock operations. Leases expire, so a key stays usable after an indeterminate outcome."""
     return Turns(after_unknown=None, kept=0.4)
 
 

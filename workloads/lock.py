@@ -25,29 +25,31 @@ from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.objects import ENOUGH, Objects
 
 AFTER_UNKNOWN: Final = 12
-"""Operations on a lock that may or may not be held."""
+"""The number of further operations on a lock after an indeterminate outcome."""
 OLD: Final = 0.1
-"""Share of the operations of a thread without the lock that use the thread's last token."""
+"""The probability that a thread without the lock tries to release it with its previous token."""
 
 
 class Turns(msgspec.Struct, frozen=True):
-    """Threads without the lock acquire it. Holders release it, and threads now and then release with an old token,
-    which must do nothing. `held` and `had`: holder -> token. A holder is a thread, or with `mortal` a process."""
+    """Generates acquires and releases, including releases with stale tokens, which must have no effect.
+
+    `held` and `had` map holders to their current and last tokens. A holder is a thread, or a process if `mortal`.
+    """
 
     held: Mapping[int, int] = {}
     had: Mapping[int, int] = {}
     busy: Mapping[int, int] = {}
-    """Holder -> the time (ns) until which it uses the lock."""
+    """The time in nanoseconds until which each holder keeps the lock."""
     left: int | None = None
-    """Operations left until the key is given up, None while all outcomes are known."""
+    """The operations remaining until the key is retired, or None while all outcomes are known."""
     after_unknown: int | None = AFTER_UNKNOWN
-    """The value with which `left` begins."""
+    """The initial value of `left` after an indeterminate outcome."""
     kept: float = 0.0
-    """Share of a holder's turns in which it asks for the lock again instead of releasing it."""
+    """The probability that a holder acquires again instead of releasing."""
     busy_s: float = 0.0
     """The longest time for which a holder uses the lock."""
     mortal: bool = False
-    """Whether locks end with their holders: a process's replacement holds none of its locks."""
+    """True if a lock dies with its process, so that the process's successor does not hold it."""
 
     def next(self, context: Context) -> Step:
         if self.left == 0:
@@ -84,7 +86,7 @@ class Turns(msgspec.Struct, frozen=True):
         return int(context.processes[thread]) if self.mortal else thread
 
     def _busy(self, context: Context) -> int:
-        """The mask of threads that still hold it."""
+        """Return the mask of threads that are still in their critical section."""
         if not self.busy:
             return 0
         busy = (
@@ -93,7 +95,7 @@ class Turns(msgspec.Struct, frozen=True):
         return sum(1 << thread for thread in busy)
 
     def _busy_now(self, holder: int, context: Context) -> Mapping[int, int]:
-        """Those whose time is not over, plus one that has just begun."""
+        """Add a new holder to `busy` and drop the expired entries."""
         if not self.busy_s:
             return self.busy
         still = {other: until for other, until in self.busy.items() if until > context.time}

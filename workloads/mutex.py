@@ -1,12 +1,8 @@
-"""mutex: a lock that is used for mutual exclusion, and trusted to provide it.
+"""mutex: a renewed lock that is used for mutual exclusion without fencing tokens.
 
-Holders do something that takes a while. Meanwhile the lock is kept alive for them, and then they release it. They show
-no fencing token to whatever the lock guards. So the promise is that there is one holder at a time, from the answer to
-its acquire until it asks for the release, or has ended.
-
-No lock that can expire without its holder can promise that: a holder that is cut off, or whose node is paused, does not
-learn in time that others hold the lock by now (Kleppmann, "How to do distributed locking", 2016; Kingsbury, "Jepsen:
-etcd 3.4.3", 2020). This workload demonstrates it. The workload leases judges what such locks can promise, with tokens.
+The check is that critical sections never overlap. No expiring lock can guarantee that, because a partitioned or paused
+holder learns too late that it has lost the lock (Kleppmann, "How to do distributed locking", 2016; Kingsbury, "Jepsen:
+etcd 3.4.3", 2020). This workload demonstrates the problem; `leases` checks what such locks do guarantee.
 """
 
 from __future__ import annotations
@@ -26,7 +22,7 @@ from raftstorm.workloads.objects import ENOUGH, Objects
 
 TTL_S: Final = 2.0
 BUSY_S: Final = 6.0
-"""Long enough that holders that are cut off are often still busy when their lock has expired."""
+"""The longest critical section. It exceeds the TTL, so partitioned holders often outlast their lock."""
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:

@@ -1,7 +1,7 @@
-"""Objects behind keys: what the workloads of sets, counters, queues, locks and others share.
+"""The common base of workloads with one object per key, such as sets, counters, queues and locks.
 
-Each of them defines the operations on one key, how these become calls, and what must hold. Here that becomes a
-`Workload` over many keys, each used only for a while, so that a history stays quick to judge.
+A workload defines the operations on one key, their session calls and its checkers. Keys are retired after a while to
+keep checking fast.
 """
 
 from __future__ import annotations
@@ -26,28 +26,27 @@ from raftstorm.workloads.registers import PROCESSES_PER_KEY, is_key, key_name
 
 
 def nothing(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """No operations at the end."""
+    """Generate no final operations."""
     return None
 
 
 @dataclass(frozen=True, kw_only=True)
 class Objects:
-    """A `Workload`. `prefix`: of its keys, which are numbered. `needs`: the protocols that a session must offer besides
-    keys."""
+    """A workload over numbered keys that start with `prefix`. `needs` lists the session protocols that it uses."""
 
     name: str
     prefix: str
     needs: Sequence[type]
     call: Call
     operations: Callable[[WorkloadOptions, int], Source]
-    """The operations of this many processes on one key."""
+    """Creates the generator for one key, given the number of processes."""
     promises: Callable[[WorkloadOptions], Sequence[Checker]]
     minimum: Mapping[str, int] = field(default_factory=dict)
-    """With fewer ok operations than these, a run proves nothing."""
+    """A run with fewer successful operations than this is inconclusive."""
     by_name: bool = False
-    """Whether `--workload all` leaves it out, because no system can be blamed for what it shows."""
+    """True excludes the workload from `--workload all`, because even correct systems fail it."""
     last: Callable[[WorkloadOptions, Sequence[str]], Source] = nothing
-    """The operations at the end, on these keys, when all faults have been lifted."""
+    """Creates the final operations on the given keys, which run after healing."""
 
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
         return client_factory(system, nodes, self.call, timeout_s=options.call_timeout_s)
@@ -78,16 +77,20 @@ def mode_of(options: WorkloadOptions) -> str:
 
 
 def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Source:
-    """Half of the processes update, the others only read. A process whose update hangs at a leader that is cut off
-    cannot read there, and only reads at just that moment show whether a deposed leader still answers."""
+    """Let half of the processes update and the others only read.
+
+    An update to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
+    data.
+    """
     reads = gen.repeat(Invocation(f="read", read=mode_of(options)))
     return gen.reserve((processes // 2, updates), reads) if processes > 1 else gen.mix([updates, reads])
 
 
 def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Every key is read once more, so that anything lost after its last read shows; then every process reads the keys
-    in use, and as many before them. These reads are linearizable even if the run's other reads are weaker: they show
-    the final state."""
+    """Read every key once to detect late losses, then let every process read the most recent keys.
+
+    These reads establish the final state, so they are linearizable even if the run uses a weaker mode.
+    """
     mode = mode_of(options) if is_strong(mode_of(options)) else LINEARIZABLE
     reads = [Invocation(f="read", key=key, read=mode) for key in keys]
     return [*reads, gen.each_process(reads[-2 * options.keys :])]

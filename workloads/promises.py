@@ -1,10 +1,8 @@
-"""What reads promise, and who judges it: the only place that maps read modes to checkers.
+"""Map each read mode to the checkers for its guarantee.
 
-A stale read of a Raft node promises to show what the node has applied, which is the state after some prefix of the log.
-The log has one order, which respects time, so a client that reads from one node sees no write without those that its
-writer had written or read before. A restarted node may show an older state than before, and another node an older one
-than this, so a process does not always read its own writes, and may go back. Once writes have stopped and all nodes can
-be reached again, all of them apply the same last entry.
+A stale read returns the state after some prefix of the log, so it never shows a write without its causal predecessors.
+It may miss the client's own writes or go back in time, after a restart or on another node. All nodes converge once
+writes stop and faults are healed.
 """
 
 from __future__ import annotations
@@ -29,8 +27,7 @@ STALE: Final = "stale"
 
 
 def checkers_of(mode: str, judged: str | None = None) -> Sequence[Checker]:
-    """The checkers for histories whose reads use this mode. Writes are linearizable in every mode. `judged`: the mode
-    whose promise counts instead, whatever the reads themselves promise."""
+    """Return the checkers for a read mode, or for `judged` if given. Writes are always checked as linearizable."""
     promised = PROMISED if judged is None else dict.fromkeys(PROMISED, PROMISED[judged])
     mode = judged or mode
     graded = ReadConsistency({**promised, None: PROMISED[mode]})
@@ -44,12 +41,12 @@ def checkers_of(mode: str, judged: str | None = None) -> Sequence[Checker]:
 
 
 def is_strong(mode: str) -> bool:
-    """Whether reads in this mode promise to be linearizable."""
+    """Return whether reads in this mode must be linearizable."""
     return mode in (LINEARIZABLE, LEASE)
 
 
 def as_judged(checkers: Sequence[Checker], judged: str | None) -> Sequence[Checker]:
-    """The checkers. Those of strong reads get all reads if all are judged as strong ones."""
+    """Remove the `StrongReads` filters if all reads are to be checked as linearizable."""
     if judged is None or not is_strong(judged):
         return checkers
     return tuple(checker.checker if isinstance(checker, StrongReads) else checker for checker in checkers)
@@ -57,7 +54,7 @@ def as_judged(checkers: Sequence[Checker], judged: str | None) -> Sequence[Check
 
 @dataclass(frozen=True)
 class StrongReads:
-    """Another checker, which gets no reads except linearizable ones: others promise less than it judges."""
+    """Wraps a checker and hides the reads that do not claim to be linearizable."""
 
     checker: Checker
 
@@ -72,8 +69,7 @@ class StrongReads:
 
 @dataclass(frozen=True)
 class WithoutReads:
-    """Another checker, which gets everything except the reads. (A compare-and-set is a write even if it does not match:
-    the leader answers it through the log.)"""
+    """Wraps a checker and hides all reads. A failed compare-and-set stays, since it goes through the log."""
 
     checker: Checker
 

@@ -20,7 +20,7 @@ from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.objects import ENOUGH, Objects
 
 DRAINS: Final = 5
-"""At most, for each queue."""
+"""The maximum number of drain attempts per queue."""
 
 
 def enqueues(number: int, context: Context) -> Invocation:
@@ -33,8 +33,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
 
 
 def drain_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Each queue until one drain has been answered, with no other operations: elements that are in no answer by then
-    are lost, and a drain that overlaps nothing leaves no question of order open."""
+    """Drain each queue until an attempt succeeds. Nothing runs concurrently, so any element still missing is lost."""
     return [gen.until_ok(gen.phases(*[Invocation(f="drain", key=key)] * DRAINS)) for key in keys]
 
 

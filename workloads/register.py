@@ -26,7 +26,7 @@ from raftstorm.workloads.registers import Shares, final_reads, is_key, registers
 PREFIX: Final = "r"
 SHARES: Final = Shares(write=0.35, cas=0.15)
 MINIMUM: Final = {"read": 10, "write": 10, "cas": 3}
-"""With fewer ok operations than these, a run proves nothing."""
+"""A run with fewer successful operations than this is inconclusive."""
 
 
 @dataclass(frozen=True)

@@ -1,8 +1,7 @@
-"""Registers: the keys of both register workloads, and what happens on each of them.
+"""Generate operations for the register and follower-reads workloads.
 
-Values are whole numbers that never repeat within a key: so a history shows which write a read saw, and the checker can
-decide in O(n log n). A key's generator learns from the events of its own operations which values are current, so that
-most compare-and-sets expect a value that is really there.
+Values never repeat within a key, so each read identifies its write and checking takes O(n log n). The generator tracks
+recent values, so that most compare-and-sets can succeed.
 """
 
 from __future__ import annotations
@@ -21,12 +20,12 @@ from raftstorm.harness.generator.base import PENDING, Context, Generator, Step, 
 from raftstorm.harness.generator.lift import fill
 
 PROCESSES_PER_KEY: Final = 20
-"""More than any cluster has nodes, so that every node takes part in every key."""
+"""This exceeds the largest cluster size, so that every node serves every key."""
 REMEMBERED: Final = 4
 GUESSED: Final = 0.1
-"""Share of compare-and-sets that expect any earlier value."""
+"""The fraction of compare-and-sets that expect an arbitrary earlier value."""
 OLDER: Final = 0.15
-"""Share of the others that expect any of the remembered values, not the newest."""
+"""The fraction of compare-and-sets that expect a random recent value."""
 
 
 class Shares(msgspec.Struct, frozen=True):
@@ -37,7 +36,7 @@ class Shares(msgspec.Struct, frozen=True):
 
 
 class Register(msgspec.Struct, frozen=True):
-    """The operations on one key. `recent`: values that it had or may have, the newest last."""
+    """Generates the operations on one key. `recent` holds its latest possible values, newest last."""
 
     key: str
     mode: str
@@ -48,15 +47,15 @@ class Register(msgspec.Struct, frozen=True):
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
-        drawn, writers = context.dice.random(), context.narrow(_writers(context.all))
-        if drawn < self.shares.write and writers.free:
+        roll, writers = context.dice.random(), context.narrow(_writers(context.all))
+        if roll < self.shares.write and writers.free:
             return self._put(writers, "write", self.next_value)
-        if drawn < self.shares.write + self.shares.cas and self.recent and writers.free:
+        if roll < self.shares.write + self.shares.cas and self.recent and writers.free:
             return self._put(writers, "cas", [self._expected(context), self.next_value])
         return fill(Invocation(f="read", key=self.key, read=self.mode), context), self
 
     def update(self, context: Context, event: Event) -> Generator:
-        value = _seen(event)
+        value = _observed_value(event)
         if value is None or self.recent[-1:] == (value,):
             return self
         recent = (*(known for known in self.recent if known != value), value)[-REMEMBERED:]
@@ -68,24 +67,27 @@ class Register(msgspec.Struct, frozen=True):
 
     def _expected(self, context: Context) -> int:
         """Usually the newest value, sometimes an older one, or any value ever used."""
-        drawn = context.dice.random()
-        if drawn < GUESSED:
+        roll = context.dice.random()
+        if roll < GUESSED:
             return 1 + context.dice.below(self.next_value)
-        if drawn < GUESSED + OLDER:
+        if roll < GUESSED + OLDER:
             return self.recent[context.dice.below(len(self.recent))]
         return self.recent[-1]
 
 
 @lru_cache(maxsize=64)
 def _writers(threads: int) -> int:
-    """The first half of a mask of threads. The others only read. A process whose write hangs at a leader that is cut
-    off cannot read there, and only reads at just that moment show whether a deposed leader still answers."""
+    """Select the first half of a thread mask as writers.
+
+    A write to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
+    data.
+    """
     numbers = list(bits(threads))
     return sum(1 << number for number in numbers[: (len(numbers) + 1) // 2])
 
 
-def _seen(event: Event) -> int | None:
-    """The value that the key had at some time during this operation, or may have now."""
+def _observed_value(event: Event) -> int | None:
+    """Return the value that an event shows the key to have had, or possibly to have."""
     if event.type in (EventType.INVOKE, EventType.FAIL):
         return None
     value = event.value if event.actual is msgspec.UNSET else event.actual
@@ -95,7 +97,7 @@ def _seen(event: Event) -> int | None:
 
 
 def registers(prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key: int, processes: int) -> Generator:
-    """Operations on `keys` registers at once, named prefix0, prefix1, ..., each for this many operations."""
+    """Generate operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
     per_key = max(PROCESSES_PER_KEY, -(-processes // keys))
     return gen.independent(
         partial(key_name, prefix),
@@ -111,7 +113,7 @@ def key_name(prefix: str, number: int) -> str:
 
 
 def is_key(prefix: str, key: str | None) -> bool:
-    """Whether it is one of the keys of `registers(prefix, ...)`."""
+    """Return whether the key consists of this prefix and a number."""
     return key is not None and re.fullmatch(f"{re.escape(prefix)}[0-9]+", key) is not None
 
 

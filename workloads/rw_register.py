@@ -1,7 +1,7 @@
 """rw-register: transactions that write and read registers.
 
 A register shows less than a list, since a write hides what was there before: the order of writes is known only as far
-as reads, processes and real time reveal it. It is judged like the workload append.
+as reads, processes and real time reveal it. It is checked like the append workload.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""sessions: the same request is sent again on purpose, and must take effect once.
+"""sessions: requests are deliberately retried and must take effect exactly once.
 
-Requests append an element to a list. Some are sent again, by any free process, through its own node: while the first
-send is still under way, after its answer, after its time-out, and in half of the cases after the leader has changed. In
-the history, every send is an operation of its own; sends of one element belong to one request, with one number. No
-other client ever sends anything twice; this one does nothing else.
+Each request appends an element to a list. Any process may resend it with the same id through its own node:
+concurrently, after a response, after a timeout or after a leader change. Every attempt is a separate operation in the
+history.
 """
 
 from __future__ import annotations
@@ -29,32 +28,33 @@ from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
 from raftstorm.workloads.promises import StrongReads
 
 AGAIN: Final = 0.6
-"""Share of the sends that repeat a request: half of them one with an unknown outcome, if there is one."""
+"""The fraction of sends that are retries. Half of those repeat an indeterminate request, if there is one."""
 REMEMBERED: Final = 12
-"""The requests that may be repeated: the newest of a key."""
+"""The number of recent requests per key that may be retried."""
 MOST_UNSURE: Final = 6
 IN_A_ROW: Final = 3
-"""One request in this many belongs to a process's own session, whose next command makes it stale. The others have their
-own sessions, and may be repeated at any later time."""
+"""One in this many requests uses the process's own session, whose next command makes it stale. The others get separate
+sessions and can be retried at any time.
+"""
 STALE: Final = "stale-sequence"
-"""The session has moved on to a later request, and this send changed nothing: that much is certain."""
+"""The error for a retry whose session has moved on. That attempt certainly changed nothing."""
 
 
 class Sends(msgspec.Struct, frozen=True):
-    """The requests on one key: 0, 1, 2, ..., each new or repeated."""
+    """Generates new and repeated requests for one key."""
 
     number: int = 0
     unsure: tuple[int, ...] = ()
-    """Those with an unknown outcome, the newest last."""
+    """The requests with an indeterminate outcome, newest last."""
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
         if self.number and context.dice.random() < AGAIN:
-            return fill(Invocation(f="add", value=self._again(context.dice)), context), self
+            return fill(Invocation(f="add", value=self._choose_retry(context.dice)), context), self
         return fill(Invocation(f="add", value=self.number), context), Sends(self.number + 1, self.unsure)
 
-    def _again(self, dice: Dice) -> int:
+    def _choose_retry(self, dice: Dice) -> int:
         if self.unsure and dice.random() < 0.5:
             return self.unsure[dice.below(len(self.unsure))]
         return self.number - 1 - dice.below(min(self.number, REMEMBERED))
@@ -72,15 +72,15 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
 
 
 class Calls:
-    """`numbers`: of the requests that were sent, for all processes of a run, like a client's own log."""
+    """Sends requests and remembers their ids, so that any process in the run can retry them."""
 
     def __init__(self) -> None:
         self._numbers: dict[tuple[str | None, int], Number] = {}
 
     async def call(self, session: Any, invocation: Invocation, min_index: int) -> Answer:
         if invocation.f == "read":
-            answer: Answer = await session.read(invocation.key, mode=invocation.read, min_index=min_index)
-            return Answer(value=answer.value or [], log_index=answer.log_index)
+            response: Answer = await session.read(invocation.key, mode=invocation.read, min_index=min_index)
+            return Answer(value=response.value or [], log_index=response.log_index)
         return await self._send(session, (invocation.key, invocation.value))
 
     async def _send(self, session: Any, request: tuple[str | None, int]) -> Answer:
@@ -90,10 +90,10 @@ class Calls:
             self._numbers.setdefault(request, await session.next_number(own))
         number = self._numbers[request]
         try:
-            answer = await session.numbered(number).transact([["append", key, element]])
+            response = await session.numbered(number).transact([["append", key, element]])
         except Indefinite as error:
             raise (Refused(STALE) if str(error) == STALE else error) from error
-        return Answer(value=element, log_index=answer.log_index, session=number.session)
+        return Answer(value=element, log_index=response.log_index, session=number.session)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -103,7 +103,7 @@ class Sessions(Objects):
 
 
 def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    """The list as a set: repeating an add has no effect."""
+    """Check the list as a set, in which a repeated add has no effect."""
     linearizable, full = ObjectLinearizability("set"), SetFull()
     return (StrongReads(linearizable), StrongReads(full), StrongReads(ExactlyOnce(request="add")))
 

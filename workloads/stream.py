@@ -1,8 +1,7 @@
-"""stream: messages are published and stay; everybody reads all of them, in one order.
+"""stream: clients publish to an append-only log, and all readers must see the same order.
 
-Half of the messages have a name by which the system knows them, and some of those are sent again on purpose, by any
-process: they must be there once. The others are never sent twice. While the run goes on, reads ask any replica, which
-may lag behind, but must not tell another story.
+Half of the messages have a deduplication id. Some of those are deliberately resent and must be stored once. Reads in
+the main phase go to any replica, which may lag but must not diverge.
 """
 
 from __future__ import annotations
@@ -22,14 +21,14 @@ from raftstorm.workloads.objects import ENOUGH, Objects, read_by_all
 from raftstorm.workloads.promises import STALE
 
 AGAIN: Final = 0.2
-"""Share of the sends that repeat a message, one of the newest that have a name."""
+"""The fraction of sends that repeat a recent message with a deduplication id."""
 REMEMBERED: Final = 10
 READERS: Final = 4
-"""One process in so many reads: a read asks for everything."""
+"""Only one in this many processes reads, because a read fetches the whole stream."""
 
 
 def sends(number: int, context: Context) -> Invocation:
-    """Even numbers have a name. A message that is sent again may still be under way."""
+    """Generate a send. Even values have a deduplication id and may be resent while still in flight."""
     if number > 1 and context.dice.random() < AGAIN:
         return Invocation(f="send", value=2 * (max(number // 2 - context.dice.below(REMEMBERED), 0)))
     return Invocation(f="send", value=number)

@@ -1,10 +1,10 @@
-"""Transactions: what the workloads append and rw-register share.
+"""Generate transactions for the append and rw-register workloads.
 
-A transaction has one to four steps, reads and writes over a few keys at once. Keys are used only for a while, since a
-read of a list returns all of it. No value is written to a key twice, so that the history shows who wrote what was read.
+A transaction has one to four reads and writes. Values are unique per key, so each read identifies its writer. Keys are
+retired after a while, since a read returns the whole list.
 
-Some transactions have a condition behind their first steps that never holds. They are refused, and whoever sees one of
-their writes has found a system that keeps half of a transaction.
+Some transactions contain a condition that is always false. They must abort, so seeing one of their writes violates
+atomicity.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ from raftstorm.workloads.registers import key_name
 
 MOST_STEPS: Final = 4
 WRITES_PER_KEY: Final = 48
-"""After this many, a new key replaces it."""
+"""A key is retired after this many writes."""
 KEYS_TOGETHER: Final = 10
-"""In each transaction at the end."""
+"""The number of keys per final read transaction."""
 
 
 REFUSED: Final = 0.1
-"""Share of the transactions."""
+"""The fraction of transactions that are made to abort."""
 
 
 ENOUGH: Final = 40
-"""Transactions that must succeed: more than those that read at the end."""
+"""The minimum number of successful transactions, which the final reads alone do not reach."""
 
 
 class Key(msgspec.Struct, frozen=True):
@@ -51,7 +51,7 @@ class Key(msgspec.Struct, frozen=True):
 
 
 class Steps(msgspec.Struct, frozen=True):
-    """Transactions over a few keys. `fresh`: the number of the next key."""
+    """Generates transactions over a few keys. `fresh` is the number of the next unused key."""
 
     prefix: str
     write: str
@@ -71,46 +71,45 @@ class Steps(msgspec.Struct, frozen=True):
         return fill(Invocation(f="txn", value=steps), context), after
 
     def _never(self) -> list[Any]:
-        """A counter to which nobody ever adds."""
+        """Return a condition that is always false."""
         return ["at-least", f"{self.prefix}-never", 1]
 
     def _step(self, dice: Dice) -> tuple[list[Any], Steps]:
-        place = dice.below(len(self.keys))
-        key = self.keys[place]
+        slot = dice.below(len(self.keys))
+        key = self.keys[slot]
         name = key_name(self.prefix, key.number)
         if dice.random() < 0.5:
             return ["r", name, None], self
-        return [self.write, name, key.sent + 1], self._with(place, Key(key.number, key.sent + 1, key.written))
+        return [self.write, name, key.sent + 1], self._with(slot, Key(key.number, key.sent + 1, key.written))
 
     def update(self, context: Context, event: Event) -> Generator:
-        """Only writes that may have happened use up a key, not failed ones: otherwise keys would be replaced unread
-        while a cluster does not answer."""
+        """Count writes that may have happened. Counting failed ones would retire keys unread during an outage."""
         if event.f != "txn" or event.type not in (EventType.OK, EventType.INFO):
             return self
-        counts = Counter(name for what, name, _ in event.value if what == self.write)
+        counts = Counter(name for kind, name, _ in event.value if kind == self.write)
         after = self
-        for place, key in enumerate(self.keys):
+        for slot, key in enumerate(self.keys):
             if written := counts[key_name(self.prefix, key.number)]:
-                after = after._with(place, Key(key.number, key.sent, key.written + written))
+                after = after._with(slot, Key(key.number, key.sent, key.written + written))
         return after
 
-    def _with(self, place: int, key: Key) -> Steps:
-        """A new key in its place, if it is used up."""
+    def _with(self, slot: int, key: Key) -> Steps:
+        """Update the key in a slot, or replace it if it is used up."""
         used_up = key.written >= WRITES_PER_KEY
         now = Key(self.fresh) if used_up else key
-        keys = (*self.keys[:place], now, *self.keys[place + 1 :])
+        keys = (*self.keys[:slot], now, *self.keys[slot + 1 :])
         return Steps(self.prefix, self.write, keys, self.fresh + used_up)
 
 
 def no_operations(options: WorkloadOptions, processes: int) -> Source:
-    """Steps on this key only."""
+    """Generate no per-key operations, since transactions span keys."""
     return None
 
 
 def read_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """All keys of the run, a few in each transaction; then every process reads the newest."""
-    together = [keys[start : start + KEYS_TOGETHER] for start in range(0, len(keys), KEYS_TOGETHER)]
-    everything = [reads(some) for some in together]
+    """Read all keys in small transactions, then let every process read the newest ones."""
+    batches = [keys[start : start + KEYS_TOGETHER] for start in range(0, len(keys), KEYS_TOGETHER)]
+    everything = [reads(batch) for batch in batches]
     return [*everything, gen.each_process(everything[-1:])]
 
 
@@ -124,7 +123,7 @@ async def call(session: Transactions, invocation: Invocation, min_index: int) ->
 
 @dataclass(frozen=True, kw_only=True)
 class TransactionsOver(Objects):
-    """`Objects` whose operations use several keys at once. `write`: the name of a write."""
+    """A workload of multi-key transactions. `write` is the name of the write step."""
 
     write: str
     needs: Sequence[type] = (Transactions,)

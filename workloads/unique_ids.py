@@ -1,4 +1,4 @@
-"""unique-ids: every process asks for ids, and no two answers may be the same."""
+"""unique-ids: every process generates ids, and all of them must differ."""
 
 from __future__ import annotations
 

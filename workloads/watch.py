@@ -26,11 +26,11 @@ from raftstorm.workloads.objects import ENOUGH, Objects
 MEMBERS: Final = 4
 """The number of keys in a group."""
 WATCH_S: Final = 0.5
-"""How long a watcher waits if nothing comes."""
+"""How long a watcher waits for an event."""
 
 
 class Watching(msgspec.Struct, frozen=True):
-    """`last`: thread -> the last index that it got."""
+    """Generates watch calls. `last` maps each thread to the last index it received."""
 
     last: Mapping[int, int] = {}
 
@@ -59,13 +59,13 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
 async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
     assert invocation.key is not None
     if invocation.f == "write":
-        answer: Answer = await session.write(f"{invocation.key}/{invocation.value % MEMBERS}", invocation.value)
-        return answer
+        response: Answer = await session.write(f"{invocation.key}/{invocation.value % MEMBERS}", invocation.value)
+        return response
     if invocation.f == "watch":
-        told = await session.watch(f"{invocation.key}/", after=invocation.value, seconds=WATCH_S)
+        events = await session.watch(f"{invocation.key}/", after=invocation.value, seconds=WATCH_S)
     else:
-        told = await session.watch_to_newest(f"{invocation.key}/")
-    return Answer(value=[[index, value] for index, _, value in told.value], log_index=told.log_index)
+        events = await session.watch_to_newest(f"{invocation.key}/")
+    return Answer(value=[[index, value] for index, _, value in events.value], log_index=events.log_index)
 
 
 def catch_up(options: WorkloadOptions, keys: Sequence[str]) -> Source:

@@ -1,8 +1,7 @@
-"""What this machine has and lacks for runs on Docker and with local processes: one row for each requirement, with a
-hint if it is not met.
+"""Check this machine's prerequisites for the Docker and local backends, with a hint for each that is missing.
 
-Everything is tried, not guessed: a port is bound, a process gets another clock, a network is created and removed, a
-packet filter rule is added in a container. Nothing is built or downloaded.
+Every check really exercises the feature, for example by adding a firewall rule in a container. Nothing is built or
+downloaded.
 """
 
 from __future__ import annotations
@@ -62,8 +61,7 @@ _NO_IMAGE: Final = "not tried: there is no node image yet"
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that a run needs. `hint`: what to do about it, or empty. `place`: the kind of cluster that needs it, or
-    empty if all do."""
+    """The result of one check. `place` names the backend that needs it, and is empty if all do."""
 
     item: str
     ok: bool
@@ -73,14 +71,14 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def examine(*, results: Path = Path("results/runs")) -> list[Row]:
-    """All rows, in the order in which one would fix things. Raises nothing: a check that fails is a row too."""
+    """Run all checks, in the order in which problems should be fixed. Failures become rows, not exceptions."""
     return [replace(row, hint="") if row.ok else row for row in _rows(results)]
 
 
 def can_run(rows: Sequence[Row]) -> bool:
-    """Whether `raftstorm run` can work: everything that is always needed is there, and everything for one place."""
-    lacking = {row.place for row in rows if not row.ok}
-    return "" not in lacking and not {"docker", "local"} <= lacking
+    """Return whether the common prerequisites and those of at least one backend are met."""
+    failing = {row.place for row in rows if not row.ok}
+    return "" not in failing and not {"docker", "local"} <= failing
 
 
 def _rows(results: Path) -> list[Row]:
@@ -104,7 +102,7 @@ def _on_engine(client: docker.DockerClient) -> Iterator[Row]:
         ("published ports", _published),
         ("packet filter", _packet_filter),
         ("packet queue", _packet_queue),
-        ("disks that can fail", _frail_disks),
+        ("disks that can fail", _faulty_disks),
         ("limits", _limits),
         ("leftovers", _leftovers),
     ]
@@ -149,7 +147,7 @@ def _ports() -> Row:
 
 
 def _processes() -> Row:
-    """A process whose wall clock is an hour ahead, and whose monotonic clock is not."""
+    """Check that libfaketime shifts a process's wall clock but not its monotonic clock."""
     item, hint = (
         "local processes",
         "local processes need Linux with /proc, and libfaketime; use --cluster docker instead",
@@ -158,7 +156,7 @@ def _processes() -> Row:
     try:
         check_processes()
         variables = {"LD_PRELOAD": str(faketime_path()), "FAKETIME": "+3600", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-        told = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-S", "-E", "-c", clocks],
             env={**os.environ, **variables},
             capture_output=True,
@@ -166,7 +164,7 @@ def _processes() -> Row:
             timeout=_CLOCK_S,
             check=True,
         )
-        wall, monotonic = (float(word) for word in told.stdout.split())
+        wall, monotonic = (float(word) for word in result.stdout.split())
     except (RaftstormError, OSError, ValueError, subprocess.SubprocessError) as error:
         return Row(item=item, ok=False, found=str(error), hint=hint)
     ahead, apart = wall - time.time(), monotonic - time.monotonic()
@@ -175,16 +173,16 @@ def _processes() -> Row:
 
 
 def _local_leftovers() -> Row:
-    return _left("local leftovers", [folder.name for folder in folders.abandoned()])
+    return _leftovers_row("local leftovers", [folder.name for folder in folders.abandoned()])
 
 
 def _results_folder(folder: Path) -> Row:
-    there = _nearest(folder)
+    existing = _nearest(folder)
     return Row(
         item="results folder",
-        ok=there.is_dir() and os.access(there, os.W_OK | os.X_OK),
+        ok=existing.is_dir() and os.access(existing, os.W_OK | os.X_OK),
         found=str(folder.absolute()),
-        hint=f"{there} is not writable: start from another folder, or use --results",
+        hint=f"{existing} is not writable: start from another folder, or use --results",
     )
 
 
@@ -200,21 +198,21 @@ def _nearest(folder: Path) -> Path:
 
 def _engine(client: docker.DockerClient) -> Row:
     engine = find()
-    with told("tell about itself"):
-        facts: dict[str, Any] = client.info()
-    cpus, memory_gb = facts["NCPU"], facts["MemTotal"] / _GB
+    with told("report its configuration"):
+        info: dict[str, Any] = client.info()
+    cpus, memory_gb = info["NCPU"], info["MemTotal"] / _GB
     return Row(
         item="Docker engine",
-        ok=cpus >= _CPUS and memory_gb >= _MEMORY_GB and facts["OSType"] == "linux",
+        ok=cpus >= _CPUS and memory_gb >= _MEMORY_GB and info["OSType"] == "linux",
         found=f"{name_and_version(client)} at {engine.url}, {engine.named_by or 'the usual address'}; "
-        f"{facts['OSType']} {facts['KernelVersion']}, {cpus} CPUs, {memory_gb:.0f} GB",
+        f"{info['OSType']} {info['KernelVersion']}, {cpus} CPUs, {memory_gb:.0f} GB",
         hint=f"five nodes need {_CPUS} CPUs, {_MEMORY_GB:g} GB of memory and Linux containers",
     )
 
 
 def _engine_disk(client: docker.DockerClient) -> Row:
-    """Known only if the engine's folder is on this machine."""
-    with told("tell about itself"):
+    """Check the engine's free disk space, if its data directory is on this machine."""
+    with told("report its configuration"):
         folder = Path(client.info()["DockerRootDir"])
     with suppress(OSError):
         return _disk("disk for the engine", folder, _ENGINE_DISK_GB)
@@ -227,7 +225,7 @@ def _image(client: docker.DockerClient) -> Row:
     tag = default_tag()
     if present(client, tag):
         return Row(item="node image", ok=True, found=tag)
-    way = _way_to_base(client)
+    way = _base_image_source(client)
     return Row(
         item="node image",
         ok=way is not None,
@@ -236,7 +234,7 @@ def _image(client: docker.DockerClient) -> Row:
     )
 
 
-def _way_to_base(client: docker.DockerClient) -> str | None:
+def _base_image_source(client: docker.DockerClient) -> str | None:
     for name in (PREFERRED, BOOTSTRAPPED):
         if present(client, name):
             return f"on {name}"
@@ -258,7 +256,7 @@ def _network(client: docker.DockerClient) -> Row:
 
 
 def _published(client: docker.DockerClient) -> Row:
-    """They are how nodes are reached."""
+    """Check that the harness can reach a container's published port."""
     item, tag = "published ports", default_tag()
     if not present(client, tag):
         return Row(item=item, ok=True, found=_NO_IMAGE)
@@ -271,7 +269,7 @@ def _published(client: docker.DockerClient) -> Row:
 
 
 def _packet_filter(client: docker.DockerClient) -> Row:
-    return _tried(
+    return _try_in_container(
         client,
         Row(
             item="packet filter",
@@ -285,7 +283,7 @@ def _packet_filter(client: docker.DockerClient) -> Row:
 
 
 def _packet_queue(client: docker.DockerClient) -> Row:
-    """Tries the agent that packets faults put on nodes: it holds a queue, and a rule fills it."""
+    """Check that the packet fault agent can bind an NFQUEUE inside a container."""
     row = Row(
         item="packet queue",
         ok=True,
@@ -296,10 +294,10 @@ def _packet_queue(client: docker.DockerClient) -> Row:
     install = f"echo {b64encode(archive('packets')).decode()} | base64 -d > /run/packets.pyz"
     begin = f"python3 -S -E /run/packets.pyz hinder {given} > /dev/null"
     fill = queue_rules(Chains().of("doctor"), [NOBODY], NUMBER)
-    return _tried(client, row, f"{install} && {begin} && {fill}", privileges(client, mounting=False))
+    return _try_in_container(client, row, f"{install} && {begin} && {fill}", privileges(client, mounting=False))
 
 
-def _frail_disks(client: docker.DockerClient) -> Row:
+def _faulty_disks(client: docker.DockerClient) -> Row:
     row = Row(
         item="disks that can fail",
         ok=True,
@@ -309,17 +307,17 @@ def _frail_disks(client: docker.DockerClient) -> Row:
     if is_missing():
         return replace(row, ok=False, found=MISSING)
     disk = f"python3 -m node_image.disk --store /mnt --mount {IMAGE.data} --control {IMAGE.state}/disk.sock"
-    said = f"{IMAGE.logs}/disk.log"
-    return _tried(
+    log = f"{IMAGE.logs}/disk.log"
+    return _try_in_container(
         client,
         row,
-        f"cd {IMAGE.code} && {{ {disk} > {said} 2>&1 & node-disk wait probe; }} || {{ tail -n 1 {said} >&2; exit 1; }}",
+        f"cd {IMAGE.code} && {{ {disk} > {log} 2>&1 & node-disk wait probe; }} || {{ tail -n 1 {log} >&2; exit 1; }}",
         privileges(client, mounting=True),
     )
 
 
-def _tried(client: docker.DockerClient, row: Row, command: str, options: dict[str, Any]) -> Row:
-    """The row unchanged, if the command works in a container of the node image with these options."""
+def _try_in_container(client: docker.DockerClient, row: Row, command: str, options: dict[str, Any]) -> Row:
+    """Run a command in the node image, and mark the row as failed if the command fails."""
     tag = default_tag()
     if not present(client, tag):
         return replace(row, found=_NO_IMAGE)
@@ -328,25 +326,25 @@ def _tried(client: docker.DockerClient, row: Row, command: str, options: dict[st
             tag, ["sh", "-c", command], remove=True, labels=_labels("raftstorm-doctor"), stderr=True, **options
         )
     except docker.errors.ContainerError as error:
-        said = error.stderr.decode(errors="replace").strip() if isinstance(error.stderr, bytes) else str(error)
-        return replace(row, ok=False, found=said)
+        output = error.stderr.decode(errors="replace").strip() if isinstance(error.stderr, bytes) else str(error)
+        return replace(row, ok=False, found=output)
     except docker.errors.APIError as error:
         return replace(row, ok=False, found=reason(error))
     return row
 
 
 def _limits(client: docker.DockerClient) -> Row:
-    with told("tell about itself"):
+    with told("report its configuration"):
         why = why_none(client.info())
     hint = "cpu and memory faults need an engine that can limit containers; all others work without"
     return Row(item="limits", ok=not why, found=why or "containers can be limited", hint=hint)
 
 
 def _leftovers(client: docker.DockerClient) -> Row:
-    return _left("leftovers", leftovers(client))
+    return _leftovers_row("leftovers", leftovers(client))
 
 
-def _left(item: str, names: Sequence[str]) -> Row:
+def _leftovers_row(item: str, names: Sequence[str]) -> Row:
     """Leftovers do not disturb runs, so the row is ok in any case."""
     found = f"from {', '.join(names)}: `raftstorm clean` removes them" if names else "none"
     return Row(item=item, ok=True, found=found)

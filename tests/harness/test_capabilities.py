@@ -1,4 +1,4 @@
-"""What systems offer and workloads need: found by asking, and one sentence where it does not fit."""
+"""Matching the operations of systems with the needs of workloads."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ ALL = {Registers, Sets, Counters, Queues, Locks, Leases, Ids, Transactions, Retr
     [(SYSTEM, ALL), (OnlyCounters(), {Counters}), (OnlyKeys(), {Registers}), (SaysNothing(), {Registers})],
     ids=lambda value: getattr(value, "name", ""),
 )
-def test_what_is_offered(system: System, offered: set[type]) -> None:
+def test_supported_protocols(system: System, offered: set[type]) -> None:
     assert {capability for capability in ALL if offers(system, capability)} == offered
 
 
@@ -63,7 +63,7 @@ def workload(*needs: type) -> Workload:
     return cast(Workload, SimpleNamespace(name="tally", needs=needs))
 
 
-def test_a_workload_that_fits() -> None:
+def test_a_supported_workload() -> None:
     session.check([workload(Counters), cast(Workload, SimpleNamespace(name="no needs"))], cast(System, OnlyCounters()))
 
 
@@ -85,7 +85,7 @@ def test_read_modes_that_a_system_does_not_have(reads: str, asked: str | None, s
             session.check(reading, cast(System, OnlyCounters()), asked)
 
 
-def test_one_that_does_not() -> None:
+def test_an_unsupported_workload_is_refused() -> None:
     with pytest.raises(BadInput) as error:
         session.check([workload(Counters), workload(Counters, Sets, Retries)], cast(System, OnlyCounters()))
     assert str(error.value) == (

@@ -1,4 +1,4 @@
-"""What a system of one's own gets from the base classes: which errors are definite, and what its nodes refuse."""
+"""The base classes for systems and line-based sessions."""
 
 from __future__ import annotations
 
@@ -92,11 +92,13 @@ def asked(serve: Serve, requests: Sequence[bytes], session_class: type[LineSessi
         (late, LineSession, [Indefinite, 2]),
     ],
 )
-def test_what_was_sent_is_known(serve: Serve, session_class: type[LineSession], came: list[object]) -> None:
+def test_failures_are_definite_until_the_request_is_sent(
+    serve: Serve, session_class: type[LineSession], came: list[object]
+) -> None:
     assert asked(serve, [b"1", b"2"], session_class) == came
 
 
-def test_an_answer_that_makes_no_sense_is_none() -> None:
+def test_a_malformed_response_is_indeterminate() -> None:
     assert asked(greets, [b"{", b"2"]) == [Indefinite, 2]
 
 
@@ -133,7 +135,7 @@ def test_only_three_methods_are_required() -> None:
         (Buggy(), {"bug": "forgets", "source": None}, None),
     ],
 )
-def test_options_that_it_cannot_work_with(system: BaseSystem, options: dict[str, Any], sentence: str | None) -> None:
+def test_invalid_options(system: BaseSystem, options: dict[str, Any], sentence: str | None) -> None:
     if sentence is None:
         system.check(options)
         return

@@ -1,4 +1,4 @@
-"""A workload, run whole in the virtual world against a system in memory, and judged."""
+"""Run a workload in virtual time against an in-memory system, and check the history."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a system's answers and errors mean: the outcome of every kind of operation, as a table."""
+"""How responses and errors become operation outcomes."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ def test_spread_reads_go_round_and_writes_stay() -> None:
         ("acquire", None, INFO),
     ],
 )
-def test_what_is_only_read_certainly_did_nothing(f: str, value: Any, outcome: EventType) -> None:
+def test_an_indeterminate_read_is_a_failure(f: str, value: Any, outcome: EventType) -> None:
     async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
         raise Indefinite("timeout")
 
@@ -133,7 +133,7 @@ def test_what_is_only_read_certainly_did_nothing(f: str, value: Any, outcome: Ev
     assert world.run(client.invoke(Invocation(f=f, value=value))).type is outcome
 
 
-def test_a_refusal_of_the_state_is_no_reason_to_wait() -> None:
+def test_a_refusal_causes_no_back_off() -> None:
     async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
         raise Refused("held") if invocation.f == "acquire" else Definite("no-leader")
 

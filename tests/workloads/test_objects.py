@@ -1,5 +1,4 @@
-"""The workloads of objects: each against a system in memory that is right, and against one that is wrong in a way that
-the workload is for. What is wrong is found by a checker of the workload, with operations that show it."""
+"""Each object workload against a correct in-memory system and against buggy ones."""
 
 from __future__ import annotations
 
@@ -80,7 +79,7 @@ def test_weaker_reads_are_not_blamed_for_being_old(workload: Workload, read_mode
 
 
 @pytest.mark.parametrize(("workload", "judge"), [(SET, "set-full"), (COUNTER, "counter-bounds")], ids=name)
-def test_weaker_reads_judged_as_linearizable_ones_are_found_out(workload: Workload, judge: str, tmp_path: Path) -> None:
+def test_weak_reads_checked_as_linearizable_are_invalid(workload: Workload, judge: str, tmp_path: Path) -> None:
     options = replace(mode("stale"), judge_reads="linearizable")
     run = Run(workload, tmp_path, options=options, seconds=2.5)
     assert run.results["linearizable"].verdict is Verdict.INVALID
@@ -134,7 +133,7 @@ WRONG: list[tuple[Workload, str, Sequence[str]]] = [
 
 
 @pytest.mark.parametrize(("workload", "bug", "judges"), WRONG, ids=name)
-def test_a_bad_system_is_found_out(workload: Workload, bug: str, judges: Sequence[str], tmp_path: Path) -> None:
+def test_a_buggy_system_is_invalid(workload: Workload, bug: str, judges: Sequence[str], tmp_path: Path) -> None:
     results = Run(workload, tmp_path, bug=bug, seconds=1.2).results
     for judge in judges:
         assert results[judge].verdict is Verdict.INVALID, (judge, results[judge].reason)
@@ -142,7 +141,7 @@ def test_a_bad_system_is_found_out(workload: Workload, bug: str, judges: Sequenc
 
 
 @pytest.mark.parametrize("workload", ALL, ids=name)
-def test_too_few_operations_say_nothing(workload: Workload, tmp_path: Path) -> None:
+def test_too_few_operations_are_inconclusive(workload: Workload, tmp_path: Path) -> None:
     assert Run(workload, tmp_path, seconds=0.02).verdicts()["statistics"] is Verdict.UNKNOWN
 
 
@@ -181,7 +180,7 @@ def test_leases_run_out_in_the_hands_of_their_holders(leases: Run) -> None:
     assert told[None] > 50
 
 
-def test_leases_that_end_before_their_time_are_found_out(leases: Run) -> None:
+def test_early_lease_expiry_is_detected(leases: Run) -> None:
     [_, times] = LEASES.promises(WorkloadOptions())
     result = times.check(Recording(leases.history), Budget())
     assert result.verdict is Verdict.INVALID
@@ -241,7 +240,7 @@ def test_transactions_write_no_value_twice_and_leave_keys_behind(transactions: R
 
 
 @pytest.mark.parametrize("workload", [APPEND, RW_REGISTER], ids=name)
-def test_what_fails_does_not_use_up_keys(workload: Workload, tmp_path: Path) -> None:
+def test_failed_writes_do_not_retire_keys(workload: Workload, tmp_path: Path) -> None:
     source = workload.generator(OPTIONS, 6)
     fails = simulate(gen.limit(3000, source), outcome=lambda *_: (0.0, Completion(type=EventType.FAIL)))
     sent = [event.value for event in fails if event.type is EventType.INVOKE]

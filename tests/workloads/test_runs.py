@@ -1,4 +1,4 @@
-"""Both workloads, run whole in the virtual world against a system in memory, and judged."""
+"""The register and follower-reads workloads against an in-memory system."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ def test_a_good_system_is_valid(
     ],
     ids=lambda value: getattr(value, "name", value),
 )
-def test_a_bad_system_is_found_out(workload: Workload, bug: str, judge: str, tmp_path: Path) -> None:
+def test_a_buggy_system_is_invalid(workload: Workload, bug: str, judge: str, tmp_path: Path) -> None:
     result = Run(workload, tmp_path, bug=bug).results[judge]
     assert result.verdict is Verdict.INVALID
     assert result.anomalies
 
 
 @pytest.mark.parametrize("workload", [REGISTER, FOLLOWER_READS], ids=lambda workload: workload.name)
-def test_stale_reads_judged_as_linearizable_ones_are_found_out(workload: Workload, tmp_path: Path) -> None:
+def test_stale_reads_checked_as_linearizable_are_invalid(workload: Workload, tmp_path: Path) -> None:
     """As stale reads they are what they promise."""
     run = Run(workload, tmp_path, options=replace(options_for("stale"), judge_reads="linearizable"))
     assert list(run.results) == REGISTER_LIKE
@@ -77,7 +77,7 @@ def test_stale_reads_judged_as_linearizable_ones_are_found_out(workload: Workloa
     assert run.results["read-consistency"].verdict is Verdict.INVALID
 
 
-def test_too_few_operations_say_nothing(tmp_path: Path) -> None:
+def test_too_few_operations_are_inconclusive(tmp_path: Path) -> None:
     run = Run(REGISTER, tmp_path, seconds=0.05)
     assert run.verdicts()["statistics"] is Verdict.UNKNOWN
 

@@ -1,8 +1,7 @@
-"""Calls to one etcd node: each is sent once, and ends with an answer or with an error, which is definite or not.
+"""Send requests to one etcd node, each exactly once, and classify their failures.
 
-Until the node has reported its version nothing has been sent, so every failure is definite. After that, only the errors
-that the table lists as definite are (errors.py); silence and broken connections are not. A connection is given up if a
-call on it ran into its time limit or was cancelled: the late answer would be mistaken for the next call's.
+Nothing is sent until the node has reported its version, so earlier failures are definite. Afterwards only the errors
+that errors.py lists as definite are.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from raftstorm.harness.world.sync import Lock
 
 
 class Session:
-    """What all parts of a session with one node share: its calls, one at a time."""
+    """The state shared by the key, lock and watch mixins of `EtcdSession`."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         self.session = session
@@ -33,19 +32,19 @@ class Session:
 
 
 class Calls:
-    """One call after another, over one connection, which is dialled on first use and again after it broke."""
+    """Serialises requests over one connection, which is opened on demand and reopened after a failure."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float) -> None:
         self._world = world
         self._node = node
         self._timeout_s = timeout_s
         self._connection: EtcdConnection | None = None
-        self._turn = Lock(world)
+        self._lock = Lock(world)
         self._guard = RequestGuard(world, self.close, _reason)
 
     async def call(self, path: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None) -> Message:
-        """`request` None: a GET, without a body. Raises Definite, Indefinite."""
-        async with self._turn:
+        """POST the request, or GET the path if it is None. Raises Definite or Indefinite."""
+        async with self._lock:
             return await self._guard.run(
                 self._exchange(path, request), self._timeout_s if timeout_s is None else timeout_s
             )

@@ -1,4 +1,4 @@
-"""A session with one etcd node: all that it can do."""
+"""The etcd session, assembled from the key, lock and watch operations."""
 
 from __future__ import annotations
 

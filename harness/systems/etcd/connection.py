@@ -1,7 +1,7 @@
-"""One connection to etcd's client port, whose gateway translates JSON over HTTP/1.1 into etcd's own calls, one for one.
+"""An HTTP/1.1 connection to etcd's JSON gateway.
 
-A published port accepts connections even for a dead node. So a new connection first asks for etcd's version, which
-every running node answers by itself; everything after that answer counts as sent.
+A published port accepts connections even for a dead node, so a new connection first requests the version, which every
+running node can serve locally.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ OK: Final = 200
 
 
 def decode(body: bytes) -> Any:
-    """Raises Indefinite."""
+    """Parse a JSON body. Raises Indefinite if it is malformed."""
     try:
         return msgspec.json.decode(body)
     except msgspec.DecodeError:
@@ -39,28 +39,28 @@ class EtcdConnection:
         return self._http.alive
 
     def send(self, path: str, request: Mapping[str, Any] | None) -> None:
-        """Raises Disconnected only if nothing was sent."""
+        """Send a request. Raises Disconnected only if nothing was sent."""
         if request is None:
             self._http.send("GET", path)
         else:
             self._http.send("POST", path, msgspec.json.encode(request))
 
     async def receive(self) -> Message:
-        """The answer to the request. Raises Disconnected, Definite, Indefinite."""
+        """Return the response to the last request. Raises Disconnected, Definite or Indefinite."""
         reply = await self._http.receive()
-        answer = decode(reply.body)
+        response = decode(reply.body)
         if reply.status != OK:
-            raise refusal(answer)
-        if not isinstance(answer, dict):
+            raise refusal(response)
+        if not isinstance(response, dict):
             raise Indefinite(MALFORMED)
-        return answer
+        return response
 
     async def receive_status(self) -> int:
-        """The status of an answer that comes in parts. Raises Disconnected."""
+        """Return the HTTP status of a streaming response. Raises Disconnected."""
         return await self._http.receive_status()
 
     async def receive_part(self) -> bytes:
-        """Raises Disconnected."""
+        """Return the next chunk of a streaming response. Raises Disconnected."""
         return await self._http.receive_part()
 
     def close(self) -> None:
@@ -68,14 +68,12 @@ class EtcdConnection:
 
 
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> EtcdConnection:
-    """A connection to a server that has reported its version. Raises Unreachable: whatever goes wrong here, no request
-    was sent. If a server accepts and then says nothing, this may take longer than `timeout_s`, which limits only the
-    connecting."""
+    """Connect and verify that the server is etcd. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     http = await connect_http(world, host, port, timeout_s=timeout_s)
     with greeting(http, Indefinite):
         http.send("GET", VERSION)
         reply = await http.receive()
-        told = decode(reply.body)
-        if reply.status != OK or not isinstance(told, dict) or "etcdserver" not in told:
-            raise Unreachable(f"what listens at {host}:{port} is not etcd: {told!r}")
+        body = decode(reply.body)
+        if reply.status != OK or not isinstance(body, dict) or "etcdserver" not in body:
+            raise Unreachable(f"the server at {host}:{port} is not etcd: {body!r}")
     return EtcdConnection(http)

@@ -1,4 +1,4 @@
-"""What etcd's errors mean for the outcome of a call.
+"""Classify etcd's errors as definite or indeterminate.
 
 Two groups are definite. etcd returns the first before it proposes anything (etcdserver/v3_server.go, the checks of
 etcdserver/api/v3rpc before it, and those of etcdserver/server.go before changes of the members). It returns the second
@@ -58,7 +58,7 @@ NOTHING_CHANGED: Final = {
     "etcdserver: member not found": "no-such-member",
     "etcdserver: too many learner members in cluster": "too-many-learners",
 }
-"""Some are also returned before proposing."""
+"""Errors from applying an entry that changed nothing. Some are also returned before proposing."""
 
 MAY_HAVE_HAPPENED: Final = {
     "etcdserver: mvcc: database space exceeded": "no-space",
@@ -86,22 +86,22 @@ MEANINGS: Final[Mapping[str, Meaning]] = {
     **{text: Meaning(reason, Refused) for text, reason in NOTHING_CHANGED.items()},
     **{text: Meaning(reason, Indefinite) for text, reason in MAY_HAVE_HAPPENED.items()},
 }
-"""Message -> what it means."""
+"""The classification of each known error message."""
 
 UNKNOWN: Final = "unknown-error"
-"""An error that is in no table; etcd's own words follow."""
+"""The prefix for errors that are in no table; etcd's message follows."""
 NOT_CAUGHT_UP: Final = "not-caught-up"
-"""The node did not catch up in time with what the client had seen."""
+"""The node did not reach the client's last seen revision in time."""
 NO_SUCH_MODE: Final = "no-such-read-mode"
 CONFLICT: Final = "conflict"
-"""Something that a transaction had read was changed before it could write, so it changed nothing."""
+"""A key changed after the transaction had read it, so the transaction wrote nothing."""
 CONDITION: Final = "condition-failed"
 HELD: Final = "held"
 NOT_HELD: Final = "not-held"
 
 
 def refusal(answer: Any) -> Definite | Indefinite:
-    """The exception for the body of a reply whose status is not 200."""
+    """Convert the body of an error response into an exception."""
     text = answer.get("message") or answer.get("error") if isinstance(answer, dict) else None
     if not isinstance(text, str):
         return Indefinite(MALFORMED)

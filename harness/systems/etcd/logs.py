@@ -1,8 +1,7 @@
-"""The logs of etcd's servers, judged like any node's, except for the last words of a server that was removed.
+"""Check etcd's logs, ignoring what a server writes after it was removed from the cluster.
 
-Such a server ends by itself, and closes its store while it still answers reads: a read at that moment makes it panic
-(etcd's issues 14256 and 17223). It is gone in any case. docs/internals/findings.md describes this; here it would only
-hide other findings.
+A removed server closes its store while still serving reads and may panic (etcd issues 14256 and 17223). Reporting that
+known, harmless crash would hide other findings.
 """
 
 from __future__ import annotations
@@ -24,12 +23,12 @@ class EtcdLogs:
     name: str = NodeLogs.name
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        logs = {node: "\n".join(_of_members(log)) for node, log in recording.logs.items()}
+        logs = {node: "\n".join(_lines_while_member(log)) for node, log in recording.logs.items()}
         return NodeLogs().check(replace(recording, logs=logs), budget)
 
 
-def _of_members(log: str) -> Iterator[str]:
-    """The lines, without those of a server that was removed, until the next one starts."""
+def _lines_while_member(log: str) -> Iterator[str]:
+    """Yield the log's lines, blanking those between a removal and the next start."""
     removed = False
     for line in log.split("\n"):
         removed = (removed or REMOVED in line) and BEGINS not in line

@@ -1,20 +1,17 @@
-"""Membership of etcd, changed by its own calls to whichever node leads.
+"""Change etcd's membership through the leader's cluster API.
 
-A member that was removed never comes back. Its server ends when it learns of that, and its data become worthless. A
-node that comes back is a new member, with a new id and an empty disk: it joins as a learner, which counts for no
-quorum, catches up, and is promoted.
+A removed member exits and cannot return. Its node rejoins as a new member with an empty disk. Each step reconciles the
+actual members with the desired ones:
 
-    a member that is not wanted        removed
-    a learner                          started from an empty disk; promoted, once it answers and has caught up
-    a wanted node that is not a member added as a learner, of which there may be one at a time
+    an unwanted member   is removed
+    a learner            is started with an empty disk, and promoted once it has caught up
+    a missing node       is added as a learner, one at a time
 
-The members are read again before every change, so lost answers do not matter. But a removal with an unknown outcome
-could still happen at any later time. So it is completed, and the node comes back as a new member.
+The member list is reread before every step, so lost responses are harmless. An indeterminate removal could take effect
+at any later time, so it is always completed.
 
-A joining server asks the others for the members and takes the first answer. The node that answers may not know the new
-member yet, and then the server ends. Or it may not know that the node had left before: then the server takes the old
-member's id, and ends when it learns that this one was removed. Neither is started again: the node joins anew, as the
-next member.
+A joining server trusts the first member list it receives. If that list is stale, the server does not find itself, or
+takes its old id, and exits. It is then removed and added again as a new member.
 """
 
 from __future__ import annotations
@@ -42,11 +39,11 @@ NOTHING: Final = "nothing"
 """A key that never exists."""
 ASK_S: Final = 1.0
 HAND_OVER_S: Final = 2.0
-"""A leader gives up after one second, and never reports that a transfer has failed."""
+"""The timeout of a leadership transfer. The leader gives up after one second without reporting it."""
 PATIENCE_S: Final = 8.0
-"""Counted from the last change: it may take two elections."""
+"""How long to wait after the last step, which may have caused two elections."""
 MOST_S: Final = 60.0
-"""As long as there are no other voters: members that end as soon as they have joined are replaced each time."""
+"""The time limit while the voters stay the same, which ends a loop of members that exit right after joining."""
 ASK_AGAIN_S: Final = 0.1
 
 
@@ -57,10 +54,10 @@ class Member(NamedTuple):
 
 
 class Newcomers(Protocol):
-    """What the system must do to make a new member of a node. All methods except `status` raise ControlError."""
+    """The system methods needed to add a member. All except `status` raise ControlError."""
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
-        """Ends the node's server and empties its disk. On its next start it joins these members, and is one of them."""
+        """Stop the server, delete its data and configure it to join `members`."""
 
     async def start(self, node: Node) -> int: ...
     async def pid(self, node: Node) -> int | None: ...
@@ -68,7 +65,7 @@ class Newcomers(Protocol):
 
 
 class EtcdMembership:
-    """Several faults may take out nodes: those that no fault has taken out are members."""
+    """Implements `Membership`. The desired members are the nodes that no active fault has removed."""
 
     leavers_end: Final = True
 
@@ -76,35 +73,35 @@ class EtcdMembership:
         self._world = world
         self._nodes = {node.name: node for node in nodes}
         self._system = system
-        self._out: dict[str, tuple[str, ...]] = {}
-        self._doomed: set[int] = set()
+        self._removed: dict[str, tuple[str, ...]] = {}
+        self._must_remove: set[int] = set()
         """Members that have to be removed, wherever they are."""
         self._renewed: dict[str, int] = {}
-        """Node -> its new member."""
-        self._turn = Lock(world)
+        """The member id that each node was last reset for."""
+        self._lock = Lock(world)
         self._acted_ns = 0
-        """When something was last done. On a busy machine a server's start alone may take all of a fixed time."""
+        """The time of the last progress. A fixed deadline could expire during one slow server start."""
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
-        self._out[fault] = tuple(names)
+        self._removed[fault] = tuple(names)
         if not self._wanted():
             return Evidence(effective=False, trouble="no member would be left")
-        return await self._make_it_so()
+        return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:
-        self._out.pop(fault, None)
-        return await self._make_it_so() if self._wanted() else Evidence(effective=True)
+        self._removed.pop(fault, None)
+        return await self._reconcile() if self._wanted() else Evidence(effective=True)
 
     async def transfer(self, to: str) -> Evidence:
-        last_ns = self._patience()
-        asked, trouble = False, ""
-        while self._world.now() < last_ns:
+        deadline_ns = self._deadline()
+        requested, trouble = False, ""
+        while self._world.now() < deadline_ns:
             try:
                 leader = await self._leader()
                 if leader.id == to:
-                    return _handed_over(leader, asked)
-                asked = True
-                await self._hand_over(leader.id, to)
+                    return _transfer_evidence(leader, requested)
+                requested = True
+                await self._transfer_leadership(leader.id, to)
             except (Definite, Indefinite) as error:
                 trouble = str(error)
             await self._world.sleep(ASK_AGAIN_S)
@@ -117,24 +114,24 @@ class EtcdMembership:
         except (Definite, Indefinite) as error:
             return Evidence(effective=False, trouble=f"no node reports the members: {error}")
         voting = [member.node for member in members if not member.learner]
-        wrong = None if voting == everyone else f"the members are {voting}, not {everyone}"
-        return Evidence(effective=wrong is None, details={"members": voting}, trouble=wrong)
+        problem = None if voting == everyone else f"the members are {voting}, not {everyone}"
+        return Evidence(effective=problem is None, details={"members": voting}, trouble=problem)
 
     def _wanted(self) -> list[str]:
         """The nodes that should be members."""
-        out = {name for names in self._out.values() for name in names}
+        out = {name for names in self._removed.values() for name in names}
         return [name for name in self._nodes if name not in out]
 
-    def _patience(self) -> int:
+    def _deadline(self) -> int:
         """The deadline of a change that begins now."""
         return self._world.now() + int(PATIENCE_S * 1e9)
 
-    async def _make_it_so(self) -> Evidence:
-        """One change after another. Raises ControlError."""
+    async def _reconcile(self) -> Evidence:
+        """Apply changes one at a time until the members are the desired ones. Raises ControlError."""
         since_ns, before = self._world.now(), list[str]()
         self._acted_ns = since_ns
         while True:
-            async with self._turn:
+            async with self._lock:
                 members, changed, trouble = await self._step()
             if not changed and not trouble:
                 return Evidence(effective=True, details={"members": [member.node for member in members]})
@@ -151,7 +148,7 @@ class EtcdMembership:
         return now_ns - self._acted_ns >= PATIENCE_S * 1e9 or now_ns - since_ns >= MOST_S * 1e9
 
     async def _step(self) -> tuple[list[Member], bool, str]:
-        """The members; whether something was done to change them; and what still prevents the wanted membership."""
+        """Attempt one change. Return the members, whether a change was made, and any error."""
         members: list[Member] = []
         try:
             leader = (await self._leader()).id
@@ -161,37 +158,39 @@ class EtcdMembership:
             return members, False, str(error)
 
     async def _change(self, leader: str, members: Sequence[Member]) -> bool:
-        """Whether there was anything to do. The last voter stays until there is another: if only learners are left,
-        etcd panics and never recovers."""
+        """Make the next change, if any. The last voter is kept, because etcd panics with only learners."""
         wanted = self._wanted()
-        leaving = [member for member in members if member.node not in wanted or member.id in self._doomed]
+        leaving = [member for member in members if member.node not in wanted or member.id in self._must_remove]
         if not any(not member.learner for member in members if member not in leaving):
             leaving = [member for member in leaving if member.learner]
         learners = [member for member in members if member.learner]
         missing = [name for name in wanted if name not in {member.node for member in members}]
         if leaving:
-            await self._take_out(leader, leaving, members)
+            await self._remove_one(leader, leaving, members)
         elif learners:
-            await self._take_in(leader, learners[0], members)
+            await self._start_and_promote(leader, learners[0], members)
         elif missing:
-            await self._ask(leader, ADD, {"peerURLs": [peer_url(self._nodes[missing[0]])], "isLearner": True})
+            await self._request(leader, ADD, {"peerURLs": [peer_url(self._nodes[missing[0]])], "isLearner": True})
         return bool(leaving or learners or missing)
 
-    async def _take_out(self, leader: str, leaving: Sequence[Member], members: Sequence[Member]) -> None:
-        """One of them, the leader last. Of two members the one that stays has to lead: if the other one ended before it
-        had passed on its own removal, nobody would ever be elected again."""
+    async def _remove_one(self, leader: str, leaving: Sequence[Member], members: Sequence[Member]) -> None:
+        """Remove one member, the leader last.
+
+        With two voters, the remaining one must lead first. Otherwise the leader might exit before replicating its own
+        removal, and no election could ever succeed.
+        """
         member = min(leaving, key=lambda member: member.node == leader)
         others = [other.node for other in members if not other.learner and other != member]
         if member.node == leader and len(others) == 1:
-            await self._hand_over(leader, others[0])
+            await self._transfer_leadership(leader, others[0])
             return
         try:
-            await self._ask(leader, REMOVE, {"ID": str(member.id)})
+            await self._request(leader, REMOVE, {"ID": str(member.id)})
         except Indefinite:
-            self._doomed.add(member.id)
+            self._must_remove.add(member.id)
             raise
 
-    async def _take_in(self, leader: str, learner: Member, members: Sequence[Member]) -> None:
+    async def _start_and_promote(self, leader: str, learner: Member, members: Sequence[Member]) -> None:
         node = self._nodes[learner.node]
         if self._renewed.get(node.name) != learner.id:
             await self._system.renew(node, [self._nodes[member.node] for member in members])
@@ -200,43 +199,44 @@ class EtcdMembership:
             self._acted_ns = self._world.now()
         if await self._system.status(self._world, node, timeout_s=ASK_S) is None:
             if await self._system.pid(node) is None:
-                self._doomed.add(learner.id)
+                self._must_remove.add(learner.id)
             raise Definite(f"{node.name} does not answer yet")
-        await self._ask(leader, PROMOTE, {"ID": str(learner.id)})
+        await self._request(leader, PROMOTE, {"ID": str(learner.id)})
 
-    async def _hand_over(self, leader: str, to: str) -> None:
-        """Raises Definite, Indefinite."""
+    async def _transfer_leadership(self, leader: str, to: str) -> None:
         for member in await self._members(leader):
             if member.node == to:
-                await self._ask(leader, HAND_OVER, {"targetID": str(member.id)}, timeout_s=HAND_OVER_S)
+                await self._request(leader, HAND_OVER, {"targetID": str(member.id)}, timeout_s=HAND_OVER_S)
                 return
         raise Definite(f"{to} is not a member")
 
     async def _leader(self) -> Status:
         """The node that leads in the highest term. Raises Definite."""
-        asking = {name: self._system.status(self._world, node, timeout_s=ASK_S) for name, node in self._nodes.items()}
-        statuses = (await gather(self._world, asking, name="members")).values()
+        requests = {name: self._system.status(self._world, node, timeout_s=ASK_S) for name, node in self._nodes.items()}
+        statuses = (await gather(self._world, requests, name="members")).values()
         leading = [status for status in statuses if status is not None and status.role == "leader"]
         if not leading:
             raise Definite("nobody leads")
         return max(leading, key=lambda status: status.term)
 
     async def _members(self, leader: str) -> list[Member]:
-        """In the order of the nodes. A node reports what it has applied, which may be old. So it is first asked to
-        delete a key that does not exist: that goes through the log, so the node has then applied everything before it.
-        It also makes the last removal durable: a sole member that forgot it would wait for the other one forever.
-        Raises Definite, Indefinite."""
-        await self._ask(leader, DELETE, {"key": wire.key(NOTHING)})
-        told = wire.several(await self._ask(leader, MEMBERS, {}), "members")
-        at = {tuple(one.get("peerURLs", ())): one for one in told}
+        """Return the current members in node order. Raises Definite or Indefinite.
+
+        A no-op delete goes through the log first, so that the list is not stale. It also makes the last removal
+        durable: a sole member that forgot it would wait for its peer forever.
+        """
+        await self._request(leader, DELETE, {"key": wire.key(NOTHING)})
+        listed = wire.several(await self._request(leader, MEMBERS, {}), "members")
+        by_url = {tuple(entry.get("peerURLs", ())): entry for entry in listed}
         return [
-            Member(wire.whole(one, "ID"), name, bool(one.get("isLearner")))
+            Member(wire.whole(entry, "ID"), name, bool(entry.get("isLearner")))
             for name, node in self._nodes.items()
-            if (one := at.get((peer_url(node),))) is not None
+            if (entry := by_url.get((peer_url(node),))) is not None
         ]
 
-    async def _ask(self, name: str, path: str, request: Mapping[str, Any], *, timeout_s: float = ASK_S) -> wire.Message:
-        """Raises Definite, Indefinite."""
+    async def _request(
+        self, name: str, path: str, request: Mapping[str, Any], *, timeout_s: float = ASK_S
+    ) -> wire.Message:
         calls = Calls(self._world, self._nodes[name], timeout_s=timeout_s)
         try:
             return await calls.call(path, request)
@@ -249,7 +249,7 @@ def peer_url(node: Node) -> str:
     return f"http://{node.peer_address}"
 
 
-def _handed_over(leader: Status, asked: bool) -> Evidence:
-    if not asked:
+def _transfer_evidence(leader: Status, requested: bool) -> Evidence:
+    if not requested:
         return Evidence(effective=False, trouble=f"{leader.id} leads already")
     return Evidence(effective=True, details={"leader": leader.id, "term": leader.term})

@@ -1,7 +1,6 @@
-"""Replacing nodes of etcd: machines that are lost for good, and empty ones that join under their names.
+"""Replace a permanently lost etcd node with an empty one of the same name.
 
-To etcd a new machine is a new member with its own id, which nobody mistakes for the lost one. So the lost one's data
-may be deleted as soon as it is no longer a member.
+The replacement gets a new member id, so the old data can be deleted as soon as the old member is removed.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from raftstorm.harness.world import World
 
 
 class EtcdReplacements:
-    """A `Replacements`. `membership` is the one that other faults change."""
+    """Implements `Replacements`. `membership` is shared with membership faults."""
 
     def __init__(self, world: World, nodes: Sequence[Node], processes: Processes, membership: EtcdMembership) -> None:
         self._world = world
@@ -49,8 +48,7 @@ class EtcdReplacements:
         return Evidence(effective=not left, details=details, trouble="; ".join(left) or None)
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
-        """Nodes that still have their data may be needed for a quorum, so they are started first. If they are no longer
-        members, they end again."""
+        """Bring the nodes back. Those that still have data start first, since the quorum may need them."""
         if fault not in self._lost:
             return Evidence(effective=True)
         with suppress(ServerEnded):

@@ -1,8 +1,6 @@
-"""What a node reports about itself, from its raft's point of view.
+"""Query an etcd node's Raft status and a hash of its store.
 
-It is one of the variables that etcd publishes for debugging. The call meant for this purpose (Maintenance/Status) is
-not used: a server that has just been removed from the cluster panics over it (etcd's issue 21966), and looking must not
-break anything.
+The status comes from /debug/vars, because Maintenance/Status makes a just-removed server panic (etcd issue 21966).
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ RANGE: Final = "/v3/kv/range"
 
 
 async def ask_status(calls: Calls, name: str) -> Status:
-    """The status of the node with this name. Raises Definite, Indefinite."""
+    """Return the status of the node called `name`. Raises Definite or Indefinite."""
     raft = wire.part(await calls.call(VARIABLES, None), RAFT)
     return Status(
         id=name,
@@ -43,8 +41,10 @@ async def ask_status(calls: Calls, name: str) -> Status:
 
 
 async def ask_state(calls: Calls) -> Held | None:
-    """What the node holds: its revision, and the hash of all revisions up to that one. None if it has applied something
-    meanwhile. Only for nodes that belong to the cluster (see above). Raises Definite, Indefinite."""
+    """Return the node's revision and hash, or None if it applied entries meanwhile.
+
+    This uses Maintenance/Status, so call it only on current members. Raises Definite or Indefinite.
+    """
     before = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
     content = await _hash_keys(calls)
     after = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
@@ -65,8 +65,8 @@ async def _hash_keys(calls: Calls) -> dict[str, int | str]:
 
 
 async def _names(calls: Calls) -> dict[str, str]:
-    """By id, in raft's notation. A learner does not report any. Raises Indefinite."""
+    """Return member names by hexadecimal id. Learners report none. Raises Indefinite."""
     with suppress(Definite):
         members = wire.several(await calls.call(MEMBERS, {}), "members")
-        return {f"{wire.whole(one, 'ID'):x}": str(one["name"]) for one in members if "name" in one}
+        return {f"{wire.whole(member, 'ID'):x}": str(member["name"]) for member in members if "name" in member}
     return {}

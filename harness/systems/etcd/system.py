@@ -43,7 +43,7 @@ class EtcdSystem(BaseSystem):
     peer_ports: Sequence[int] = (2380,)
     lacks: Mapping[str, str] = {
         "clocks": "etcd is a Go program and asks the kernel for the time, so libfaketime does not reach it",
-        "disks": "etcd panics when a disk fails, which looks like a panic over its own mistake",
+        "disks": "etcd panics when a disk fails, which cannot be told apart from a crash caused by a bug",
     }
 
     def checkers(self) -> Sequence[Checker]:
@@ -64,27 +64,24 @@ class EtcdSystem(BaseSystem):
         return EtcdSession(world, node, timeout_s=timeout_s, session=session)
 
     def membership(self, world: World, nodes: Sequence[Node]) -> EtcdMembership:
-        """How nodes leave and come back."""
         return EtcdMembership(world, nodes, self)
 
     def replacements(
         self, world: World, nodes: Sequence[Node], processes: Processes, membership: Membership
     ) -> EtcdReplacements:
-        """How nodes are lost, and replaced."""
         assert isinstance(membership, EtcdMembership)
         return EtcdReplacements(world, nodes, processes, membership)
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
-        """Ends the node's server and empties its disk. On its next start it joins these members, and is one of them.
-        Raises ControlError."""
+        """Stop the server, delete its data and configure it to join `members`. Raises ControlError."""
         await end_server(node)
-        if left := (await remove_data(node))["left"]:
-            raise ControlError(f"Could not remove the data of {node.name}: {', '.join(left)} are still there.")
-        joins = {**configuration(node, members), "initial-cluster-state": "existing"}
-        await node.control.write_file(config_path(node), msgspec.json.encode(joins))
+        if remaining := (await remove_data(node))["left"]:
+            raise ControlError(f"Could not remove the data of {node.name}: {', '.join(remaining)} are still there.")
+        config = {**configuration(node, members), "initial-cluster-state": "existing"}
+        await node.control.write_file(config_path(node), msgspec.json.encode(config))
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """On its own connection: a status that still arrives over an old one says little about a node."""
+        """Query the status over a new connection, which also proves that the node accepts clients."""
         calls = Calls(world, node, timeout_s=timeout_s)
         try:
             return await ask_status(calls, node.name)
@@ -105,8 +102,8 @@ class EtcdSystem(BaseSystem):
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
         calls = Calls(world, node, timeout_s=timeout_s)
         try:
-            held = await ask_state(calls)
-            return None if held is None else {"the store": held}
+            state = await ask_state(calls)
+            return None if state is None else {"the store": state}
         except (Definite, Indefinite):
             return None
         finally:
@@ -118,7 +115,7 @@ def config_path(node: Node) -> str:
 
 
 def configuration(node: Node, nodes: Sequence[Node]) -> dict[str, Any]:
-    """The options that etcd reads (JSON is also YAML)."""
+    """Return the contents of etcd's configuration file. It is written as JSON, which is valid YAML."""
     layout = node.layout
     host = node.peer_address.rpartition(":")[0]
     return {

@@ -1,8 +1,7 @@
-"""Transactions as steps (harness.session.Transactions), computed from what their keys held.
+"""Evaluate transaction steps on the client, for optimistic transactions on etcd.
 
-etcd's own transactions compare, and then execute one of two lists of operations: what they write cannot depend on what
-they read. So a transaction of steps reads its keys at one moment, computes what to write, and writes on the condition
-that none of them has changed since.
+The writes of an etcd transaction cannot depend on its reads. We therefore read a snapshot, compute the writes here, and
+commit them on the condition that none of the keys has changed.
 """
 
 from __future__ import annotations
@@ -15,32 +14,34 @@ from raftstorm.harness.systems.etcd.errors import CONDITION
 
 
 def keys_needed(steps: Sequence[Sequence[Any]]) -> list[str]:
-    """The keys whose first step is not a blind write."""
+    """Return the keys that must be read: those whose first step is not a blind write."""
     first: dict[str, str] = {}
     for step in steps:
         first.setdefault(step[1], step[0])
-    return [key for key, what in first.items() if what != "w"]
+    return [key for key, kind in first.items() if kind != "w"]
 
 
 def perform(steps: Sequence[Sequence[Any]], held: Mapping[str, Any]) -> tuple[list[list[Any]], dict[str, Any]]:
-    """The steps with what they read, and what has to be written. `held`: what the needed keys held; None, or missing:
-    nothing. Raises Refused if a condition does not hold."""
-    now, written = dict(held), dict[str, Any]()
-    done = []
-    for what, key, argument in steps:
-        if what == "at-least":
-            if (now.get(key) or 0) < argument:
+    """Apply the steps to the current values, and return the completed steps and the writes.
+
+    Raises Refused if a condition is false.
+    """
+    current, written = dict(held), dict[str, Any]()
+    results = []
+    for kind, key, argument in steps:
+        if kind == "at-least":
+            if (current.get(key) or 0) < argument:
                 raise Refused(CONDITION)
-        elif what != "r":
-            now[key] = written[key] = _written(what, now.get(key), argument)
-        done.append([what, key, now.get(key) if what == "r" else argument])
-    return done, written
+        elif kind != "r":
+            current[key] = written[key] = _new_value(kind, current.get(key), argument)
+        results.append([kind, key, current.get(key) if kind == "r" else argument])
+    return results, written
 
 
-def _written(what: str, before: Any, argument: Any) -> Any:
-    if what == "w":
+def _new_value(kind: str, before: Any, argument: Any) -> Any:
+    if kind == "w":
         return argument
-    if what == "append":
+    if kind == "append":
         return [*(before or ()), argument]
-    assert what == "add", f"{what!r} is not a step of a transaction"
+    assert kind == "add", f"{kind!r} is not a step of a transaction"
     return (before or 0) + argument

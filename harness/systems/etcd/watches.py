@@ -1,4 +1,4 @@
-"""Watches, by etcd's watch call: a stream of events from a given revision.
+"""Watch operations on top of etcd's streaming watch API.
 
 A stream stays open between calls, and the next call continues it. It is opened again if it broke, or if a call asks for
 another revision than the next. Events that came before a stream broke are still returned.
@@ -19,17 +19,17 @@ from raftstorm.harness.world import Disconnected, Unreachable, World
 
 WATCH: Final = "/v3/watch"
 LINGER_S: Final = 0.05
-"""After an event, to include those that follow immediately."""
+"""How long to wait after an event for further ones."""
 MOST_EVENTS: Final = 100
-"""In one answer, approximately."""
+"""The approximate limit on events per response."""
 DELETED: Final = "DELETE"
 
 Told = tuple[int, str, Any]
-"""Index, key, value."""
+"""An event consists of revision, key and value."""
 
 
 class Stream:
-    """`last`: the index of the last event that was returned, or after which the stream began."""
+    """An open watch. `last` is the revision of the last event returned, or the one the watch started after."""
 
     def __init__(self, connection: EtcdConnection, after: int) -> None:
         self.last = after
@@ -45,15 +45,14 @@ class Stream:
         self._connection.close()
 
     def take(self) -> list[Told]:
-        """The events that have come. Afterwards `last` is the index of the last of them."""
+        """Return the buffered events and advance `last`."""
         taken, self._waiting = self._waiting, []
         if taken:
             self.last = taken[-1][0]
         return taken
 
     async def more(self) -> int:
-        """Waits for events. Returns how many can be taken. Raises Disconnected, Definite, Indefinite. May be cancelled
-        and called again."""
+        """Wait for data and return the number of buffered events. It is safe to cancel and call again."""
         part = await self._connection.receive_part()
         if not part:
             self.close()
@@ -68,46 +67,46 @@ class Watches(Session):
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         super().__init__(world, node, timeout_s=timeout_s, session=session)
         self._streams: dict[str, Stream] = {}
-        """By prefix."""
+        """The open streams, by prefix."""
 
     async def watch(self, prefix: str, *, after: int, seconds: float) -> Answer:
         stream = await self._stream(prefix, after)
-        told: list[Told] = []
+        events: list[Told] = []
         try:
             async with self._world.timeout(seconds):
                 await stream.more()
-                while len(told) < MOST_EVENTS:
-                    told += stream.take()
+                while len(events) < MOST_EVENTS:
+                    events += stream.take()
                     async with self._world.timeout(LINGER_S):
                         await stream.more()
         except TimeoutError:
             pass
         except Disconnected as error:
             self._drop(prefix)
-            if not told:
+            if not events:
                 raise Definite(str(error)) from None
         except BaseException:
             self._drop(prefix)
             raise
-        return Answer(value=[list(event) for event in (*told, *stream.take())], log_index=stream.last or None)
+        return Answer(value=[list(event) for event in (*events, *stream.take())], log_index=stream.last or None)
 
     async def watch_to_newest(self, prefix: str) -> Answer:
         newest = await self._newest(prefix)
-        told: list[Told] = []
+        events: list[Told] = []
         try:
             async with self._world.timeout(self._timeout_s):
                 stream = await self._open(prefix, 0)
                 try:
                     while stream.last < newest:
                         await stream.more()
-                        told += stream.take()
+                        events += stream.take()
                 finally:
                     stream.close()
         except TimeoutError:
             raise Definite(NOT_CAUGHT_UP) from None
         except (Disconnected, Unreachable) as error:
             raise Definite(str(error)) from None
-        return Answer(value=[list(event) for event in told], log_index=newest or None)
+        return Answer(value=[list(event) for event in events], log_index=newest or None)
 
     def close(self) -> None:
         for prefix in tuple(self._streams):
@@ -124,7 +123,7 @@ class Watches(Session):
         return wire.whole(pairs[0], "mod_revision") if pairs else 0
 
     async def _stream(self, prefix: str, after: int) -> Stream:
-        """Raises Definite: a watch changes nothing."""
+        """Reuse or open the stream for a prefix. A watch changes nothing, so failures raise Definite."""
         stream = self._streams.get(prefix)
         if stream is not None and stream.alive and stream.last == after:
             return stream
@@ -154,7 +153,7 @@ class Watches(Session):
 
 
 def _events(message: Any) -> list[Told]:
-    """Raises Definite or Indefinite for a line that is not an answer to a watch, or that ends it."""
+    """Parse one line of a watch stream. Raises Definite or Indefinite for errors and cancellations."""
     if not isinstance(message, dict):
         raise Indefinite(MALFORMED)
     if "error" in message:

@@ -1,7 +1,7 @@
-"""The notation of etcd's gateway: keys and values in base64, 64-bit numbers as strings. Zeros, empty lists and false
-are left out. Our values are JSON inside.
+"""Encode and decode the JSON of etcd's gateway.
 
-Whatever is missing, or has the wrong type, raises Indefinite: an answer that makes no sense proves nothing.
+Keys and values are base64, 64-bit integers are strings, and default values are omitted. A missing or mistyped field
+raises Indefinite, because a malformed response proves nothing.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ def value(thing: Any) -> str:
 
 
 EVERYTHING: Final[Message] = {"key": b64encode(b"\0").decode(), "range_end": b64encode(b"\0").decode()}
-"""All keys that there are."""
+"""The range that covers all keys."""
 
 
 def prefix(text: str) -> Message:
-    """All keys with this prefix: up to the first that does not have it. `text` is ASCII, and not empty."""
+    """Return the range of all keys with a non-empty ASCII prefix."""
     return {"key": key(text), "range_end": key(text[:-1] + chr(ord(text[-1]) + 1))}
 
 
@@ -48,52 +48,52 @@ def value_of(pair: Mapping[str, Any]) -> Any:
 
 
 def whole(message: Mapping[str, Any], name: str) -> int:
-    """A number, 0 if it is missing."""
-    told = message.get(name, 0)
-    if isinstance(told, int) and not isinstance(told, bool):
-        return told
-    if isinstance(told, str) and told.lstrip("-").isdecimal():
-        return int(told)
+    """Return an integer field, or 0 if it is omitted."""
+    field = message.get(name, 0)
+    if isinstance(field, int) and not isinstance(field, bool):
+        return field
+    if isinstance(field, str) and field.lstrip("-").isdecimal():
+        return int(field)
     raise Indefinite(MALFORMED)
 
 
 def text(message: Mapping[str, Any], name: str) -> str:
-    told = message.get(name)
-    if not isinstance(told, str):
+    field = message.get(name)
+    if not isinstance(field, str):
         raise Indefinite(MALFORMED)
-    return told
+    return field
 
 
 def part(message: Mapping[str, Any], name: str) -> Message:
-    told = message.get(name)
-    if not isinstance(told, dict):
+    field = message.get(name)
+    if not isinstance(field, dict):
         raise Indefinite(MALFORMED)
-    return told
+    return field
 
 
 def several(message: Mapping[str, Any], name: str) -> list[Message]:
-    told = message.get(name, [])
-    if not isinstance(told, list) or not all(isinstance(item, dict) for item in told):
+    field = message.get(name, [])
+    if not isinstance(field, list) or not all(isinstance(item, dict) for item in field):
         raise Indefinite(MALFORMED)
-    return told
+    return field
 
 
 def succeeded(answer: Mapping[str, Any]) -> bool:
     """Whether a transaction's comparisons held."""
-    told = answer.get("succeeded", False)
-    if not isinstance(told, bool):
+    field = answer.get("succeeded", False)
+    if not isinstance(field, bool):
         raise Indefinite(MALFORMED)
-    return told
+    return field
 
 
 def revision(message: Mapping[str, Any]) -> int:
-    """The revision of the whole store to which an answer refers."""
+    """Return the store revision from a response's header."""
     return whole(part(message, "header"), "revision")
 
 
 def _bytes(pair: Mapping[str, Any], name: str) -> bytes:
-    told = pair.get(name, "")
+    field = pair.get(name, "")
     try:
-        return b64decode(told, validate=True)
+        return b64decode(field, validate=True)
     except (NotBase64, TypeError, ValueError):
         raise Indefinite(MALFORMED) from None

@@ -1,8 +1,6 @@
-"""One connection to a NATS server: lines, and payloads of a known length. Questions are messages with an address for
-answers; one is asked at a time.
+"""A minimal NATS protocol client that makes one request at a time.
 
-The server speaks first. A published port may accept for a dead node, and a server that is starting may accept and not
-serve yet, so that a connection counts only once a PING has been answered.
+A port may accept connections for a dead or starting server, so a connection is only used after a PING succeeds.
 """
 
 from __future__ import annotations
@@ -18,11 +16,11 @@ from raftstorm.harness.world.greeting import greeting
 
 HEADERS: Final = b"NATS/1.0"
 NO_RESPONDERS: Final = 503
-"""The status of an answer that the server itself gives, in the place of those who would."""
+"""The status that the server returns when a subject has no subscriber."""
 
 
 class Message(NamedTuple):
-    """`status`: of an answer that says something about the question (503: nobody takes it); None for all others."""
+    """A reply. `status` is set for status messages such as 503, and None otherwise."""
 
     status: int | None
     headers: Mapping[str, str]
@@ -34,58 +32,58 @@ class NatsConnection:
         self._connection = connection
         self._received = b""
         self._inbox = ""
-        self._asked = 0
+        self._request_id = 0
         self.server_id = ""
         self.version = ""
 
     async def greet(self, user: str) -> None:
-        """Raises Disconnected."""
-        greeting = await self._line()
+        """Log in and subscribe to the reply inbox. Raises Disconnected."""
+        greeting = await self._read_line()
         if not greeting.startswith(b"INFO "):
             raise Disconnected(MALFORMED)
-        told = _decode(greeting[5:])
-        self.server_id, self.version = str(told.get("server_id")), str(told.get("version"))
-        self._inbox = f"_INBOX.{self.server_id}.{told.get('client_id')}"
+        info = _decode(greeting[5:])
+        self.server_id, self.version = str(info.get("server_id")), str(info.get("version"))
+        self._inbox = f"_INBOX.{self.server_id}.{info.get('client_id')}"
         options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "user": user, "pass": user}
         hello = msgspec.json.encode({**options, "lang": "raftstorm", "version": "1", "pedantic": False})
         self._connection.send(b"CONNECT %b\r\nSUB %b.* 1\r\nPING\r\n" % (hello, self._inbox.encode()))
-        while await self._line() != b"PONG":
+        while await self._read_line() != b"PONG":
             pass
 
     def ask(self, subject: str, body: bytes, headers: Mapping[str, str] | None = None) -> None:
-        """Raises Disconnected only if nothing was sent."""
-        self._asked += 1
+        """Publish a request. Raises Disconnected only if nothing was sent."""
+        self._request_id += 1
         head = b""
         if headers:
             lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
             head = b"%b\r\n%b\r\n" % (HEADERS, lines.encode())
         sizes = f"{len(head)} {len(head) + len(body)}" if head else f"{len(body)}"
-        words = f"{'HPUB' if head else 'PUB'} {subject} {self._inbox}.{self._asked} {sizes}\r\n"
+        words = f"{'HPUB' if head else 'PUB'} {subject} {self._inbox}.{self._request_id} {sizes}\r\n"
         self._connection.send(words.encode() + head + body + b"\r\n")
 
     async def answer(self) -> Message:
-        """The next answer to the last question; there may be several. Raises Disconnected."""
+        """Return the next reply to the last request, which may have several. Raises Disconnected."""
         while True:
-            words = (await self._line()).split()
+            words = (await self._read_line()).split()
             if words and words[0] in (b"MSG", b"HMSG"):
                 message = await self._message(words)
-                if words[1].rpartition(b".")[2] == str(self._asked).encode():
+                if words[1].rpartition(b".")[2] == str(self._request_id).encode():
                     return message
             elif words == [b"PING"]:
                 self._connection.send(b"PONG\r\n")
 
     async def _message(self, words: list[bytes]) -> Message:
-        """`words`: `MSG subject sid [reply] size`, or `HMSG subject sid [reply] size-of-headers size`."""
+        """Read the payload after `MSG subject sid [reply] size` or `HMSG subject sid [reply] header-size size`."""
         try:
             size = int(words[-1])
             head_size = int(words[-2]) if words[0] == b"HMSG" else 0
         except (ValueError, IndexError):
             raise Disconnected(MALFORMED) from None
-        content = await self._exactly(size + 2)
+        content = await self._read_exactly(size + 2)
         status, headers = _headers(content[:head_size])
         return Message(status, headers, content[head_size:size])
 
-    async def _line(self) -> bytes:
+    async def _read_line(self) -> bytes:
         while b"\r\n" not in self._received:
             self._received += await self._connection.receive_some()
         line, _, self._received = self._received.partition(b"\r\n")
@@ -93,7 +91,7 @@ class NatsConnection:
             raise Disconnected(f"{BROKEN}: {line[5:].decode(errors='replace')}")
         return line
 
-    async def _exactly(self, size: int) -> bytes:
+    async def _read_exactly(self, size: int) -> bytes:
         while len(self._received) < size:
             self._received += await self._connection.receive_some()
         content, self._received = self._received[:size], self._received[size:]
@@ -104,8 +102,7 @@ class NatsConnection:
 
 
 async def dial(world: World, host: str, port: int, user: str, *, timeout_s: float) -> NatsConnection:
-    """A connection to a server that serves. Raises Unreachable: whatever goes wrong here, nothing was sent. `timeout_s`
-    does not limit the greeting."""
+    """Connect and log in. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = NatsConnection(await world.connect(host, port, timeout_s=timeout_s))
     with greeting(connection):
         await connection.greet(user)

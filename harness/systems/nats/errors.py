@@ -1,4 +1,4 @@
-"""What JetStream's errors mean for the outcome of a publish.
+"""Classify JetStream's errors as definite or indeterminate.
 
 The leader of a stream checks a message before it proposes it (checkMsgHeadersPreClusteredProposal in
 server/jetstream_batching.go, processClusteredInboundMsg in server/jetstream_cluster.go), and every replica checks it
@@ -18,7 +18,7 @@ from raftstorm.harness.request_guard import MALFORMED as MALFORMED
 from raftstorm.harness.system import Definite, Indefinite, Refused
 
 NO_RESPONDERS: Final = "no-responders"
-"""Status 503: the server knew of nobody who takes such messages (the stream has no leader, say), and dropped it."""
+"""The server dropped the message for lack of a subscriber (status 503), for example during an election."""
 CONFLICT: Final = "conflict"
 
 SAID_NO: Final = {
@@ -26,7 +26,7 @@ SAID_NO: Final = {
     10164: CONFLICT,  # wrong last sequence
     10158: "duplicate-under-way",  # duplicate message id is in process
 }
-"""By error code: the message has not been stored, and this send of it never will be."""
+"""Error codes that mean the stream rejected the message and will not store it."""
 NOT_TAKEN: Final = {
     10008: "jetstream-unavailable",
     10054: "message-too-large",
@@ -34,7 +34,7 @@ NOT_TAKEN: Final = {
     10109: "sealed",
 }
 MAY_HAVE_HAPPENED: Final = {
-    10023: "insufficient-resources",  # said before proposing, and also by a replica that applies
+    10023: "insufficient-resources",  # returned before proposing, and also by a replica that applies
     10077: "store-failed",
 }
 NO_SUCH_STREAM: Final = 10059
@@ -48,7 +48,7 @@ class ApiError(msgspec.Struct, frozen=True):
 
 
 def refusal(error: ApiError) -> Definite | Indefinite:
-    """The exception for an answer with an error."""
+    """Convert a JetStream API error into an exception."""
     number = error.err_code
     if number in SAID_NO:
         return Refused(SAID_NO[number])
@@ -58,7 +58,7 @@ def refusal(error: ApiError) -> Definite | Indefinite:
 
 
 def decoded(body: bytes, type_: Any) -> Any:
-    """Raises Indefinite."""
+    """Parse a JSON body. Raises Indefinite if it is malformed."""
     try:
         return msgspec.json.decode(body, type=type_)
     except msgspec.MsgspecError:

@@ -1,11 +1,10 @@
-"""A session with one NATS server.
+"""Stream and register operations on NATS JetStream.
 
-All messages of a run are in one stream, and the index of an answer is a message's place in it. What belongs to one key
-has a subject of its own. The stream's leader answers linearizable reads, from what it has applied; stale ones are
-answered by any replica.
+All messages go to one stream, with one subject per key, and the log index is the sequence number. The stream leader
+serves linearizable reads from its local state; any replica serves stale reads.
 
-Keys and their values are messages too: the last one on a key's subject is its value, and a compare-and-set publishes on
-the condition that the last one is still the one that was read.
+A register's value is the last message on its subject. Compare-and-set publishes on the condition that this message is
+still the last.
 """
 
 from __future__ import annotations
@@ -31,12 +30,12 @@ USER: Final = "client"
 LINEARIZABLE: Final = "linearizable"
 STALE: Final = "stale"
 REMEMBERED_NS: Final = 3_600 * 10**9
-"""For how long the stream knows a message by its id."""
+"""The stream's deduplication window."""
 CREATE_AGAIN_S: Final = 0.2
 END_OF_BATCH: Final = 204
 NOT_FOUND: Final = 404
 AT_ONCE: Final = 500
-"""Messages in one answer to a stale read. (Servers before 2.11 give one.)"""
+"""The batch size of stale reads. Servers before 2.11 return one message per request."""
 
 
 class Acknowledgement(msgspec.Struct, frozen=True):
@@ -60,7 +59,7 @@ class Created(msgspec.Struct, frozen=True):
 
 
 class NatsSession:
-    """A `KeyValue`, with `Streams`. One call at a time."""
+    """Implements `Registers` and `Streams`, one call at a time."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str, replicas: int) -> None:
         self.session = session
@@ -106,57 +105,57 @@ class NatsSession:
     async def _call(self, work: Coroutine[Any, Any, T]) -> T:
         return await self._guard.run(work, self._timeout_s)
 
-    # One question at a time
+    # Requests
 
     async def _publish(self, subject: str, message: Any, headers: Mapping[str, str]) -> int:
-        """The message's place in the stream. Raises Definite, Indefinite."""
+        """Publish a message and return its sequence number. Raises Definite or Indefinite."""
         connection = await self._connected()
         connection.ask(subject, msgspec.json.encode(message), headers)
         self._guard.sent = True
-        told = decoded(_taken(await connection.answer()).body, Acknowledgement)
-        if told.error is not None:
-            raise refusal(told.error)
-        return int(told.seq)
+        response = decoded(_require_responder(await connection.answer()).body, Acknowledgement)
+        if response.error is not None:
+            raise refusal(response.error)
+        return int(response.seq)
 
     async def _last(self, subject: str, mode: str) -> tuple[int, Any]:
-        """Place and value of the last message; 0 and None if there is none."""
+        """Return the sequence number and value of the last message, or (0, None)."""
         if mode == STALE:
             found = await self._direct({"last_by_subj": subject})
             return found[-1] if found else (0, None)
         return await self._from_leader({"last_by_subj": subject}) or (0, None)
 
     async def _all(self, subject: str, mode: str) -> list[tuple[int, Any]]:
-        """From the first on. Answers are asked for until there are no more."""
+        """Fetch all messages on a subject, oldest first."""
         found: list[tuple[int, Any]] = []
         while True:
             after = {"seq": found[-1][0] + 1 if found else 1, "next_by_subj": subject}
             if mode == STALE:
                 more = await self._direct({**after, "batch": AT_ONCE})
             else:
-                one = await self._from_leader(after)
-                more = [] if one is None else [one]
+                message = await self._from_leader(after)
+                more = [] if message is None else [message]
             if not more:
                 return found
             found += more
 
-    async def _from_leader(self, which: Mapping[str, Any]) -> tuple[int, Any] | None:
+    async def _from_leader(self, query: Mapping[str, Any]) -> tuple[int, Any] | None:
         connection = await self._connected()
-        connection.ask(f"$JS.API.STREAM.MSG.GET.{STREAM}", msgspec.json.encode(which))
-        told = decoded(_taken(await connection.answer()).body, Found)
-        if told.error is not None and told.error.err_code != errors.NO_SUCH_MESSAGE:
-            raise refusal(told.error)
-        if told.error is not None:
+        connection.ask(f"$JS.API.STREAM.MSG.GET.{STREAM}", msgspec.json.encode(query))
+        response = decoded(_require_responder(await connection.answer()).body, Found)
+        if response.error is not None and response.error.err_code != errors.NO_SUCH_MESSAGE:
+            raise refusal(response.error)
+        if response.error is not None:
             return None
-        if told.message is None:
+        if response.message is None:
             raise Indefinite(errors.MALFORMED)
-        return told.message.seq, decoded(b64decode(told.message.data), Any)
+        return response.message.seq, decoded(b64decode(response.message.data), Any)
 
-    async def _direct(self, which: Mapping[str, Any]) -> list[tuple[int, Any]]:
-        """From any replica: one message, or several up to an answer with a status."""
+    async def _direct(self, query: Mapping[str, Any]) -> list[tuple[int, Any]]:
+        """Fetch one message, or a batch that ends with a status, from any replica."""
         connection = await self._connected()
-        connection.ask(f"$JS.API.DIRECT.GET.{STREAM}", msgspec.json.encode(which))
+        connection.ask(f"$JS.API.DIRECT.GET.{STREAM}", msgspec.json.encode(query))
         found = []
-        while (message := _taken(await connection.answer())).status is None:
+        while (message := _require_responder(await connection.answer())).status is None:
             found.append((_sequence(message), decoded(message.body, Any)))
             if "Nats-Num-Pending" not in message.headers:
                 return found
@@ -165,7 +164,7 @@ class NatsSession:
         return found
 
     async def _connected(self) -> NatsConnection:
-        """To a server from which the stream can be reached. Raises Unreachable, Disconnected."""
+        """Return a connection through which the stream is reachable. Raises Unreachable or Disconnected."""
         if self._connection is None:
             self._connection = await dial(
                 self._world, self._node.host, self._node.port, USER, timeout_s=self._timeout_s
@@ -174,20 +173,20 @@ class NatsSession:
         return self._connection
 
     async def _find_stream(self, connection: NatsConnection) -> None:
-        """Makes the stream if there is none: a cluster that has just started takes a few seconds until it can."""
+        """Wait for the stream, creating it if necessary. A new cluster needs a few seconds for that."""
         while True:
             connection.ask(f"$JS.API.STREAM.INFO.{STREAM}", b"")
-            told = _created(await connection.answer())
-            if told.error is not None and told.error.err_code == errors.NO_SUCH_STREAM:
+            response = _parse_stream_info(await connection.answer())
+            if response.error is not None and response.error.err_code == errors.NO_SUCH_STREAM:
                 connection.ask(f"$JS.API.STREAM.CREATE.{STREAM}", msgspec.json.encode(stream(self._replicas)))
-                told = _created(await connection.answer())
-            if told.config is not None:
+                response = _parse_stream_info(await connection.answer())
+            if response.config is not None:
                 return
             await self._world.sleep(CREATE_AGAIN_S)
 
 
 def stream(replicas: int) -> dict[str, Any]:
-    """The configuration of the one stream."""
+    """Return the stream's configuration."""
     return {
         "name": STREAM,
         "subjects": ["log.>", "key.>"],
@@ -198,18 +197,18 @@ def stream(replicas: int) -> dict[str, Any]:
     }
 
 
-def _taken(message: Message) -> Message:
-    """Raises Definite if nobody has taken the question."""
+def _require_responder(message: Message) -> Message:
+    """Return the reply, or raise Definite if the request had no responder."""
     if message.status == NO_RESPONDERS:
         raise Definite(errors.NO_RESPONDERS)
     return message
 
 
-def _created(message: Message) -> Created:
+def _parse_stream_info(message: Message) -> Created:
     if message.status is not None:
         return Created()
-    told: Created = decoded(message.body, Created)
-    return told
+    response: Created = decoded(message.body, Created)
+    return response
 
 
 def _sequence(message: Message) -> int:

@@ -1,11 +1,8 @@
 """Install, start and inspect NATS.
 
-Servers find each other by their routes. What clients publish goes through one stream, whose Raft group all nodes belong
-to; until there is one, the group that all servers share for JetStream's own affairs says who leads.
-
-Servers tell about themselves when a user of the system account asks them, by messages. `cluster.advertise` is the
-address at which a place lets other nodes in: servers tell each other where they are, and would otherwise connect past
-our cuts.
+The status is that of the stream's Raft group, or of JetStream's meta group until the stream exists. It is queried
+through the system account. Servers gossip their addresses, so `cluster.advertise` must be the backend's peer address,
+or traffic would bypass partitions.
 """
 
 from __future__ import annotations
@@ -30,7 +27,7 @@ from raftstorm.harness.systems.nats.session import LINEARIZABLE, STALE, STREAM, 
 from raftstorm.harness.world import Disconnected, Unreachable, World
 
 MOST_REPLICAS: Final = 5
-"""Of a stream."""
+"""NATS allows at most this many replicas per stream."""
 ACCOUNT: Final = "CLIENTS"
 SYSTEM_ACCOUNT: Final = "SYS"
 OBSERVER: Final = "observer"
@@ -40,7 +37,7 @@ META: Final = "_meta_"
 
 
 class Group(msgspec.Struct, frozen=True):
-    """What a server tells about a Raft group that it belongs to."""
+    """A server's view of one of its Raft groups (RAFTZ)."""
 
     state: str = ""
     leader: str = ""
@@ -52,7 +49,7 @@ class Group(msgspec.Struct, frozen=True):
 
 
 class Members(msgspec.Struct, frozen=True):
-    """Who leads, by name: all that servers before 2.11 tell of a group."""
+    """The leader's name, which is all that servers before 2.11 report about a group."""
 
     leader: str = ""
 
@@ -80,7 +77,7 @@ class Server(msgspec.Struct, frozen=True):
 
 
 class NatsSystem(BaseSystem):
-    """`sync_interval`: how often servers sync what they have written; None: NATS's own default."""
+    """NATS JetStream. `sync_interval` sets how often servers fsync; None keeps the default."""
 
     program: Final = Program("nats-server", package="nats-server")
     packages: Sequence[str] = (program.package,)
@@ -96,7 +93,7 @@ class NatsSystem(BaseSystem):
         self.name = name
         self._sync_interval = sync_interval
         self._replicas = 1
-        """Of the stream, which the first session makes: as many as there are nodes."""
+        """The first session creates the stream with one replica per node."""
 
     def demands(self) -> Mapping[str, str]:
         return {"nats-server (or give --server)": self.program.test}
@@ -128,11 +125,11 @@ class NatsSystem(BaseSystem):
         return NatsSession(world, node, timeout_s=timeout_s, session=session, replicas=self._replicas)
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        told = await self._look(world, node, timeout_s)
-        if told is None or told[0] is None:
+        response = await self._inspect(world, node, timeout_s)
+        if response is None or response[0] is None:
             return None
-        group = told[0]
-        names = {group.id: node.name} | {peer: str(facts.get("name")) for peer, facts in group.peers.items()}
+        group = response[0]
+        names = {group.id: node.name} | {peer: str(details.get("name")) for peer, details in group.peers.items()}
         return Status(
             id=node.name,
             term=group.term,
@@ -143,10 +140,10 @@ class NatsSystem(BaseSystem):
         )
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
-        told = await self._look(world, node, timeout_s)
-        if told is None:
+        response = await self._inspect(world, node, timeout_s)
+        if response is None:
             return None
-        group, stream = told
+        group, stream = response
         if group is None or stream is None:
             return {}
         try:
@@ -164,13 +161,13 @@ class NatsSystem(BaseSystem):
         connection.close()
         return connection.version
 
-    async def _look(self, world: World, node: Node, timeout_s: float) -> tuple[Group | None, Stream | None] | None:
-        """The stream and its group, or else the group of all servers. None if the node does not answer in time."""
+    async def _inspect(self, world: World, node: Node, timeout_s: float) -> tuple[Group | None, Stream | None] | None:
+        """Return the node's Raft group and stream, or None if it does not respond in time."""
         connection = None
         try:
             async with world.timeout(timeout_s):
                 connection = await dial(world, node.host, node.port, OBSERVER, timeout_s=timeout_s)
-                return await _ask(connection, node.name)
+                return await _query_stream(connection, node.name)
         except (TimeoutError, Unreachable, Disconnected, Definite, Indefinite):
             return None
         finally:
@@ -178,34 +175,34 @@ class NatsSystem(BaseSystem):
                 connection.close()
 
 
-async def _ask(connection: NatsConnection, name: str) -> tuple[Group | None, Stream | None]:
-    """The group after the stream: what it has applied by then is in the stream, or the next look differs. `name`: the
-    node's."""
+async def _query_stream(connection: NatsConnection, name: str) -> tuple[Group | None, Stream | None]:
+    """Query the stream, then its Raft group. If entries are applied in between, the next poll differs."""
     server: Server = (
-        await _told(connection, "JSZ", {"accounts": True, "streams": True, "raft": True}, Server) or Server()
+        await _monitoring_request(connection, "JSZ", {"accounts": True, "streams": True, "raft": True}, Server)
+        or Server()
     )
     streams = [stream for account in server.account_details for stream in account.stream_detail]
     stream = next((stream for stream in streams if stream.name == STREAM), None)
-    account, which = (SYSTEM_ACCOUNT, META) if stream is None else (ACCOUNT, stream.stream_raft_group)
-    told: dict[str, dict[str, Group]] | None = await _told(
-        connection, "RAFTZ", {"account": account, "group": which}, dict[str, dict[str, Group]]
+    account, group_name = (SYSTEM_ACCOUNT, META) if stream is None else (ACCOUNT, stream.stream_raft_group)
+    response: dict[str, dict[str, Group]] | None = await _monitoring_request(
+        connection, "RAFTZ", {"account": account, "group": group_name}, dict[str, dict[str, Group]]
     )
-    if told is None:
-        return _guessed(server.meta_cluster if stream is None else stream.cluster, stream, name), stream
-    return next((by_name[which] for by_name in told.values() if which in by_name), None), stream
+    if response is None:
+        return _approximate_group(server.meta_cluster if stream is None else stream.cluster, stream, name), stream
+    return next((by_name[group_name] for by_name in response.values() if group_name in by_name), None), stream
 
 
-def _guessed(members: Members, stream: Stream | None, name: str) -> Group:
-    """Of a server that does not tell: no term, and the stream's length in the place of indexes."""
+def _approximate_group(members: Members, stream: Stream | None, name: str) -> Group:
+    """Approximate the group for a server without RAFTZ: no term, and the stream length as the index."""
     state = "LEADER" if members.leader == name else "FOLLOWER"
     last = 0 if stream is None else stream.state.last_seq
     leader = {members.leader: {"name": members.leader}} if members.leader else {}
     return Group(state, members.leader, name, committed=last, applied=last, peers=leader)
 
 
-async def _told(connection: NatsConnection, what: str, options: Mapping[str, Any], type_: Any) -> Any:
-    """None from a server that does not know this question."""
-    connection.ask(f"$SYS.REQ.SERVER.{connection.server_id}.{what}", msgspec.json.encode(options))
+async def _monitoring_request(connection: NatsConnection, endpoint: str, options: Mapping[str, Any], type_: Any) -> Any:
+    """Send a monitoring request. Return None if the server does not support it."""
+    connection.ask(f"$SYS.REQ.SERVER.{connection.server_id}.{endpoint}", msgspec.json.encode(options))
     message: Message = await connection.answer()
     if message.status == NO_RESPONDERS:
         return None
@@ -224,7 +221,7 @@ def config_path(node: Node) -> str:
 
 
 def configuration(node: Node, nodes: Sequence[Node], sync_interval: str | None) -> bytes:
-    """The options that NATS reads (JSON will do)."""
+    """Return the contents of the server's configuration file."""
     layout = node.layout
     jetstream: dict[str, Any] = {"store_dir": f"{layout.data}/nats", "max_file_store": 2**33, "max_memory_store": 2**26}
     if sync_interval is not None:

@@ -1,7 +1,6 @@
-"""One connection to a RabbitMQ server, with one channel that confirms what is published; one question is asked at a
-time. pamqp translates the frames of AMQP 0-9-1 and does nothing else.
+"""A minimal AMQP 0-9-1 client with one channel and publisher confirms. pamqp only encodes and decodes frames.
 
-A published port may accept for a dead node: a connection counts only once the server has opened the channel.
+A port may accept connections for a dead node, so a connection is only used once its channel is open.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from raftstorm.harness.world.greeting import greeting
 F = TypeVar("F")
 
 USER: Final = "guest"
-"""And password: RabbitMQ's default user."""
+"""RabbitMQ's default user name, which is also its password."""
 CHANNEL: Final = 1
 PERSISTENT: Final = 2
 ABLE: Final = {"publisher_confirms": True, "basic.nack": True}
@@ -37,7 +36,7 @@ class RabbitConnection:
         self.version = ""
 
     async def greet(self) -> None:
-        """Raises Disconnected."""
+        """Log in, open the channel and enable confirms. Raises Disconnected."""
         self._stream.send(ProtocolHeader().marshal())
         started = await self.answer(Connection.Start)
         self.version = str((started.server_properties or {}).get("version"))
@@ -50,13 +49,12 @@ class RabbitConnection:
         await self.ask(Confirm.Select(), Confirm.SelectOk)
 
     async def declare(self, queue: str, members: int) -> None:
-        """Makes the queue if there is none. Raises Disconnected."""
+        """Create the quorum queue unless it exists. Raises Disconnected."""
         arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": members}
         await self.ask(Queue.Declare(queue=queue, durable=True, arguments=arguments), Queue.DeclareOk)
 
     async def publish(self, queue: str, body: bytes) -> type:
-        """Basic.Ack once most members have stored it; Basic.Return or Basic.Nack if it is not in the queue. Raises
-        Disconnected."""
+        """Return Basic.Ack once a majority has stored the message, or Basic.Return or Basic.Nack if it was dropped."""
         # Without `mandatory`, RabbitMQ acknowledges what it throws away because it knows no such queue.
         publish = Basic.Publish(routing_key=queue, mandatory=True)
         properties = Basic.Properties(delivery_mode=PERSISTENT)
@@ -68,22 +66,21 @@ class RabbitConnection:
         return type(answer)
 
     async def get(self, queue: str) -> tuple[int, bytes] | None:
-        """An element, with its tag; None if there is none. It comes back to the queue if it is not acknowledged before
-        the connection ends. Raises Disconnected."""
+        """Return a delivery tag and body, or None. Unacknowledged messages are requeued when the connection closes."""
         answer = await self.ask(Basic.Get(queue=queue), Basic.GetOk, Basic.GetEmpty)
         return (answer.delivery_tag, await self._body()) if isinstance(answer, Basic.GetOk) else None
 
     async def ask(self, question: FrameTypes, *answers: type[F]) -> F:
-        """Raises Disconnected."""
+        """Send a frame and return the response, which must have one of the given types."""
         self.tell(question)
         return await self.answer(*answers)
 
     def tell(self, *frames: FrameTypes) -> None:
-        """Raises Disconnected only if nothing was sent."""
+        """Send frames on the channel. Raises Disconnected only if nothing was sent."""
         self._send(CHANNEL, *frames)
 
     async def answer(self, *types: type[F]) -> F:
-        """Raises Disconnected, also if it is none of these."""
+        """Return the next frame. Raises Disconnected if it has none of the given types."""
         while isinstance(frame := await self._frame(), Heartbeat):
             pass
         if isinstance(frame, types):
@@ -104,7 +101,7 @@ class RabbitConnection:
         return body
 
     async def _frame(self) -> FrameTypes:
-        """Its header says how long it is; one more byte ends it."""
+        """Read one frame: a header with the length, the payload and an end byte."""
         while len(self._received) < FRAME_HEADER_SIZE + (frame_parts(self._received)[2] or 0) + 1:
             self._received += await self._stream.receive_some()
         try:
@@ -116,8 +113,7 @@ class RabbitConnection:
 
 
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RabbitConnection:
-    """A connection to a server that serves. Raises Unreachable: whatever goes wrong here, nothing was sent. `timeout_s`
-    does not limit the greeting."""
+    """Connect and open a channel. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = RabbitConnection(await world.connect(host, port, timeout_s=timeout_s))
     with greeting(connection):
         await connection.greet()

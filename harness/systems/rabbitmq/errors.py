@@ -1,13 +1,10 @@
-"""What it means that RabbitMQ did not acknowledge an element.
+"""Classify RabbitMQ's failures as definite or indeterminate.
 
-The channel looks for the queue first, and returns the element if it knows of none. Then it introduces itself to the
-queue's leader, once, and refuses the element if it gets no answer (`enqueue` in rabbit_fifo_client.erl). Both come
-before any member is asked to store something. From then on it sends the element again, to every new leader, until it is
-stored. So whatever ends the waiting (the channel or the connection is closed or breaks, or time is up), the element may
-be in the queue, or may get there yet.
+The channel returns a message if the queue does not exist, and rejects it if it cannot register with the queue's leader
+(`enqueue` in rabbit_fifo_client.erl). Both happen before anything is stored. Afterwards it resends the message to each
+new leader, so a timeout or a closed channel is indeterminate.
 
-Elements that are taken out stay in the queue until the client acknowledges them, which it does only when it has them.
-So taking out has no unknown outcome: what was not received was not removed.
+A dequeue is never indeterminate: a message stays in the queue until the client has received and acknowledged it.
 """
 
 from __future__ import annotations
@@ -26,12 +23,11 @@ NOT_TAKEN: Final[Mapping[type, str]] = {
     Basic.Return: "no-such-queue",
     Basic.Nack: "no-leader",
 }
-"""By the answer to an element: it is not in the queue, and this send of it never will be."""
+"""The responses that mean a published message was dropped for good."""
 
 
 class Closed(Disconnected):
-    """The server closed the channel or the connection, or said what makes no sense. `str(error)` is the reason:
-    `not-found`, `internal-error`."""
+    """The server closed the channel or connection, or sent an invalid frame. `str(error)` is the reason."""
 
 
 def closed(closing: Channel.Close | Connection.Close) -> Closed:
@@ -40,5 +36,5 @@ def closed(closing: Channel.Close | Connection.Close) -> Closed:
 
 
 def reason(error: Exception, *, greeted: bool) -> str:
-    """`greeted`: whether the server had opened a channel."""
+    """Name a failure for the history. `greeted` is True if the channel had been opened."""
     return str(error) if isinstance(error, Closed) else failure_reason(error, greeted)

@@ -1,12 +1,8 @@
-"""A session with one RabbitMQ server.
+"""Queue operations on RabbitMQ. Messages are acknowledged after receipt, so delivery is at least once.
 
-An element that is taken out is acknowledged once it is here; until then, the queue keeps it for others. That is why
-elements come out at least once.
-
-A drain has to know that nothing is left, neither in the queue nor with somebody who never acknowledged it. RabbitMQ
-counts both: elements that are ready, and consumers, of which each element that was taken out alone is one. Both are 0
-as well if the queue's leader does not answer. So a drain first adds an element of its own, which is null, and nothing
-is left once none is ready and there are as many consumers as the drain has elements.
+A drain must know that no message is left, whether ready or delivered but unacknowledged. RabbitMQ counts each
+unacknowledged get as a consumer, but reports 0 for both counts when the leader is unreachable. A drain therefore
+publishes a null marker first, and ends when no message is ready and the consumer count equals the messages it holds.
 """
 
 from __future__ import annotations
@@ -30,10 +26,9 @@ LOOK_AGAIN_S: Final = 0.05
 
 
 class RabbitSession:
-    """`Queues`. One call at a time."""
+    """Implements `Queues`, one call at a time. `members` is the number of replicas per queue."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str, members: int) -> None:
-        """`members`: of each queue."""
         self.session = session
         self._world = world
         self._node = node
@@ -41,7 +36,7 @@ class RabbitSession:
         self._members = members
         self._connection: RabbitConnection | None = None
         self._declared: set[str] = set()
-        """The queues that this connection knows to be there."""
+        """The queues already declared on this connection."""
         self._guard = RequestGuard(world, self.close, self._reason)
 
     async def enqueue(self, key: str, element: Any) -> Answer:
@@ -87,15 +82,15 @@ class RabbitSession:
             while found := await connection.get(key):
                 tag, body = found
                 elements.append(_element(body))
-            there = await connection.ask(Queue.Declare(queue=key, passive=True), Queue.DeclareOk)
-            if (there.message_count, there.consumer_count) == (0, len(elements)):
+            counts = await connection.ask(Queue.Declare(queue=key, passive=True), Queue.DeclareOk)
+            if (counts.message_count, counts.consumer_count) == (0, len(elements)):
                 break
             await self._world.sleep(LOOK_AGAIN_S)
         connection.tell(Basic.Ack(tag, multiple=True))
         return [element for element in elements if element is not None]
 
     async def _with_queue(self, key: str) -> RabbitConnection:
-        """Raises Unreachable, Disconnected."""
+        """Return a connection on which the queue has been declared. Raises Unreachable or Disconnected."""
         if self._connection is None:
             self._connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)
         if key not in self._declared:
@@ -105,14 +100,14 @@ class RabbitSession:
 
 
 async def _put(connection: RabbitConnection, key: str, element: Any) -> None:
-    """Raises Definite if it is not in the queue, and Disconnected."""
-    answer = await connection.publish(key, msgspec.json.encode(element))
-    if answer in errors.NOT_TAKEN:
-        raise Definite(errors.NOT_TAKEN[answer])
+    """Publish an element. Raises Definite if it was dropped, or Disconnected."""
+    response = await connection.publish(key, msgspec.json.encode(element))
+    if response in errors.NOT_TAKEN:
+        raise Definite(errors.NOT_TAKEN[response])
 
 
 def _element(body: bytes) -> Any:
-    """Raises Disconnected."""
+    """Decode a message body. Raises Disconnected if it is malformed."""
     try:
         return msgspec.json.decode(body)
     except msgspec.MsgspecError:

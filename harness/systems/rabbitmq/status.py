@@ -1,8 +1,6 @@
-"""What a RabbitMQ node says about itself.
+"""Query a RabbitMQ node's Raft status by evaluating an Erlang expression on it with erl_call.
 
-Its Raft groups cannot be seen from outside, but Erlang's erl_call makes a node evaluate an expression, in a few
-milliseconds. Every queue has a group of its own; that of the queue `raftstorm`, which no client uses, stands for all of
-them.
+Every queue has its own Raft group. That of the otherwise unused queue `raftstorm` represents them all.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ QUEUE: Final = "raftstorm"
 COOKIE: Final = "raftstorm"
 """Erlang nodes with the same cookie trust each other."""
 JOINING: Final = "joining"
-"""The role of a node while there is no such queue."""
+"""The role reported until the status queue exists."""
 
 EXPRESSION: Final = f"""\
 true = rabbit:is_running(),
@@ -33,11 +31,11 @@ case ets:lookup(ra_state, Group) of
         lists:flatten(io_lib:format("{JOINING} 0 ~b none", [length(Serving)]))
 end.
 """
-"""Fails where the server is starting, or has paused itself."""
+"""This expression fails while the server is starting or has paused itself."""
 
 
 class Told(NamedTuple):
-    """`leader`: a node's name. While there is no such queue, `applied` is how many nodes of the cluster serve."""
+    """A node's view of the status queue. Until that exists, `applied` is the number of running nodes."""
 
     role: str
     term: int
@@ -46,20 +44,20 @@ class Told(NamedTuple):
 
 
 def erlang_name(node: Node) -> str:
-    """Its host is the address at which other nodes reach it, so that cuts reach all that nodes say to each other."""
+    """Return the Erlang node name. It uses the peer address, so that partitions affect all cluster traffic."""
     return f"{node.name}@{node.peer_address.rpartition(':')[0]}"
 
 
 async def ask_status(node: Node, timeout_s: float) -> Told | None:
-    """None if the node does not serve, or not answer in time."""
+    """Return the node's status, or None if it is not serving or does not respond in time."""
     call = ["erl_call", "-name", erlang_name(node), "-c", COOKIE, "-e"]
     command = f"timeout -s KILL {timeout_s:g} {shlex.join(call)}"
     try:
         finished = await node.control.run(command, input=EXPRESSION.encode(), timeout_s=timeout_s + 5)
     except ControlError:
         return None
-    said = re.search(r'"(\S+) (\d+) (\d+) (\S+)"', finished.stdout)
-    if said is None:
+    match = re.search(r'"(\S+) (\d+) (\d+) (\S+)"', finished.stdout)
+    if match is None:
         return None
-    role, term, applied, leader = said.groups()
+    role, term, applied, leader = match.groups()
     return Told(role, int(term), int(applied), None if leader == "none" else leader.partition("@")[0])

@@ -1,8 +1,4 @@
-"""Install, start and inspect RabbitMQ.
-
-Its nodes are Erlang nodes. They find each other by a file that names all of them, and talk on the port for peers; one
-more program on each machine, epmd, says which port that is.
-"""
+"""Install, start and inspect RabbitMQ. Nodes find each other through a static list and Erlang's port mapper, epmd."""
 
 from __future__ import annotations
 
@@ -27,15 +23,15 @@ class RabbitSystem(BaseSystem):
     workloads: Sequence[str] = ("queue",)
     at_least_once: Final = True
     starts_within_s: Final = 90.0
-    """They use six seconds of processor time until they serve."""
+    """A server needs about six CPU-seconds to start."""
     lacks: Mapping[str, str] = {"clocks": "RabbitMQ does not say what time its servers have"}
 
     def __init__(self) -> None:
         self._members = 1
-        """Of the cluster, and of each queue."""
+        """The cluster size, which is also each queue's replica count."""
 
     def demands(self) -> Mapping[str, str]:
-        """Asked of hosts and of this machine. There, all of a machine's Erlang nodes have one epmd."""
+        """Rule out the local and SSH backends, where all Erlang nodes on a machine share one epmd."""
         return {"a container for each node (--cluster docker)": "false"}
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
@@ -51,19 +47,20 @@ class RabbitSystem(BaseSystem):
         return RabbitSession(world, node, timeout_s=timeout_s, session=session, members=self._members)
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        told = await ask_status(node, timeout_s)
-        if told is None:
+        status = await ask_status(node, timeout_s)
+        if status is None:
             return None
-        if told.role == JOINING:
-            if told.applied == self._members:
-                await self._make_queue(world, node, timeout_s)
+        if status.role == JOINING:
+            if status.applied == self._members:
+                await self._create_status_queue(world, node, timeout_s)
             return Status(id=node.name, term=0, role=JOINING, leader=None, commit=0, applied=0)
-        applied = told.applied
-        return Status(id=node.name, term=told.term, role=told.role, leader=told.leader, commit=applied, applied=applied)
+        applied = status.applied
+        return Status(
+            id=node.name, term=status.term, role=status.role, leader=status.leader, commit=applied, applied=applied
+        )
 
-    async def _make_queue(self, world: World, node: Node, timeout_s: float) -> None:
-        """The one whose leader is watched, and without which no run begins: as soon as all nodes serve, since a queue
-        gets the members that there are."""
+    async def _create_status_queue(self, world: World, node: Node, timeout_s: float) -> None:
+        """Create the status queue. All nodes must be running, since a queue only gets the current members."""
         try:
             async with world.timeout(timeout_s):
                 connection = await dial(world, node.host, node.port, timeout_s=timeout_s)
@@ -72,7 +69,7 @@ class RabbitSystem(BaseSystem):
                 finally:
                     connection.close()
         except (TimeoutError, Unreachable, Disconnected):
-            return  # the next look makes it
+            return  # the next poll tries again
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         try:
@@ -89,8 +86,7 @@ def config_path(node: Node) -> str:
 
 
 def configuration(node: Node, nodes: Sequence[Node]) -> bytes:
-    """Two choices are ours: clients may come from elsewhere, and a minority pauses, as RabbitMQ advises for clusters
-    that can be cut."""
+    """Return rabbitmq.conf. It allows remote clients and pauses minorities, as RabbitMQ recommends for partitions."""
     options = {
         "listeners.tcp.clients": f"{node.layout.listen}:{node.layout.client_port}",
         "loopback_users": "none",
@@ -115,7 +111,7 @@ def environment(node: Node) -> dict[str, str]:
         "RABBITMQ_ERLANG_COOKIE": COOKIE,
         "RABBITMQ_DIST_PORT": str(layout.peer_port),
         "RUNNING_UNDER_SYSTEMD": "true",  # else the script that starts the server stays, and waits for it
-        "LD_PRELOAD": "",  # a clock that cannot be seen need not be set either, and reading it takes its time
+        "LD_PRELOAD": "",  # libfaketime only slows the server down, since clock faults are unsupported
     }
 
 

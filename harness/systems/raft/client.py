@@ -1,11 +1,8 @@
-"""A session with one node: its requests, and which answers and silences are definite.
+"""A session with one bundled node.
 
-By the contract (harness.client), definite means that it certainly did not happen. Until the node's hello has come,
-nothing has been sent, so every failure is definite. After that only the node's own errors can be (errors.py); silence
-and broken connections are not. Nothing is ever sent twice, unless the caller asks for it (`numbered`).
-
-If a call runs into its time limit, its connection is given up. The next call dials again, and if the node still does
-not answer, the missing hello makes that failure definite.
+Nothing is sent before the node's hello, so earlier failures are definite. Afterwards only the errors in errors.py can
+be. A request is never resent, except through `numbered`. A timeout drops the connection, so the next call to an
+unresponsive node fails definitely. Calls may overlap, which is why `RequestGuard` is not used.
 """
 
 from __future__ import annotations
@@ -24,13 +21,11 @@ from raftstorm.harness.world import Disconnected, Unreachable, World
 from raftstorm.harness.world.sync import Lock
 
 OUTSIDE: Final = 3
-"""One client in this many sends its commands without a session's numbers. If a node itself sends a command again, only
-there does it take effect twice."""
+"""One in this many clients sends commands without ids, which exposes nodes that resend commands themselves."""
 
 
 class RaftKeyValue(RaftOperations):
-    """A `KeyValue` with everything that `harness.session` lists. Calls may overlap. Commands of one session should not,
-    since a node only remembers the last one."""
+    """A session. Calls may overlap, but commands should not, since a node only remembers a session's last one."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         self.session = session
@@ -38,7 +33,7 @@ class RaftKeyValue(RaftOperations):
         self._node = node
         self._timeout_s = timeout_s
         self._connection: RaftConnection | None = None
-        self._dialling = Lock(world)
+        self._connect_lock = Lock(world)
         self._sequence = 0
         self._has_numbers = crc32(session.encode()) % OUTSIDE != 0
         self._opened: int | None = None
@@ -48,16 +43,14 @@ class RaftKeyValue(RaftOperations):
         """The highest log index seen so far."""
 
     async def status(self) -> dict[str, Any]:
-        """The node's answer, unchanged."""
+        """Return the node's raw status response."""
         return await self.ask({"op": "status"})
 
     async def ask(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """The node's answer to a request that is not a command of the session, unchanged. Raises Definite,
-        Indefinite."""
+        """Send a request outside the session and return the raw response. Raises Definite or Indefinite."""
         return await self._call(request)
 
     async def next_number(self, session: str | None = None) -> Number:
-        """Raises Definite."""
         try:
             async with self._world.timeout(self._timeout_s):
                 await self._connected()
@@ -84,15 +77,15 @@ class RaftKeyValue(RaftOperations):
         return await self._call(request, in_session=True)
 
     async def _call(self, request: Mapping[str, Any], *, in_session: bool = False) -> dict[str, Any]:
-        """The node's answer, if it is ok. Raises Definite, Indefinite."""
+        """Send a request and return the successful response. Raises Definite or Indefinite."""
         sent = False
         try:
             async with self._world.timeout(self._timeout_s):
                 connection = await self._connected()
                 numbered = in_session and self._has_numbers
-                answering = connection.ask({**request, **_fields(self._next_in_session())} if numbered else request)
+                pending = connection.ask({**request, **_fields(self._next_in_session())} if numbered else request)
                 sent = True
-                answer = await answering
+                response = await pending
         except Unreachable:
             raise Definite(REFUSED) from None
         except TimeoutError:
@@ -100,15 +93,15 @@ class RaftKeyValue(RaftOperations):
             raise (Indefinite(TIMEOUT) if sent else Definite(NO_HELLO)) from None
         except Disconnected as error:
             raise (Indefinite(str(error)) if sent else Definite(REFUSED)) from None
-        if answer.get("ok") is not True:
-            raise refusal(answer)
-        index = answer.get("index")
+        if response.get("ok") is not True:
+            raise refusal(response)
+        index = response.get("index")
         if isinstance(index, int) and index > self._newest:
             self._newest = index
-        return answer
+        return response
 
     async def _connected(self) -> RaftConnection:
-        async with self._dialling:
+        async with self._connect_lock:
             if self._connection is None or not self._connection.alive:
                 self._connection = None
                 self._connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)

@@ -1,7 +1,6 @@
-"""One connection to a node: first the server's hello, then requests and answers, matched by id.
+"""A connection to a bundled node: a hello, then overlapping requests whose responses are matched by id.
 
-Requests may overlap, and answers come in any order. If the connection breaks, or receives something that makes no
-sense, all open requests end with Disconnected, and the connection is not used again.
+If the connection breaks or receives malformed data, all pending requests fail with Disconnected.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class RaftConnection:
-    """`applied`: the log index that the node had applied when it said hello."""
+    """An open connection. `applied` is the log index from the node's hello."""
 
     def __init__(self, world: World, connection: Connection, applied: int) -> None:
         self.applied = applied
@@ -34,8 +33,7 @@ class RaftConnection:
         world.spawn(self._listen(), name="connection")
 
     def ask(self, request: Mapping[str, Any]) -> Future[dict[str, Any]]:
-        """Sends a request. The future gets its answer, or Disconnected. Raises Disconnected itself only if nothing was
-        sent."""
+        """Send a request and return a future for its response. Raises Disconnected only if nothing was sent."""
         self._last_id += 1
         self._connection.send(_encode({"id": self._last_id, **request}) + b"\n")
         future: Future[dict[str, Any]] = self._world.future()
@@ -44,41 +42,39 @@ class RaftConnection:
 
     def close(self) -> None:
         self._connection.close()
-        self._die(BROKEN)
+        self._fail_pending(BROKEN)
 
     async def _listen(self) -> None:
-        why = BROKEN
+        reason = BROKEN
         try:
             while True:
-                self._answered(_decode(await self._connection.receive()))
+                self._deliver(_decode(await self._connection.receive()))
         except Disconnected:
             pass
         except msgspec.DecodeError:
-            why = MALFORMED
+            reason = MALFORMED
         self._connection.close()
-        self._die(why)
+        self._fail_pending(reason)
 
-    def _answered(self, answer: dict[str, Any]) -> None:
-        """An answer that nobody waits for any longer came too late."""
-        future = self._waiting.pop(answer.get("id"), None)  # type: ignore[arg-type]
+    def _deliver(self, response: dict[str, Any]) -> None:
+        """Deliver a response to its request, ignoring unknown ids."""
+        future = self._waiting.pop(response.get("id"), None)  # type: ignore[arg-type]
         if future is not None:
-            future.set_result(answer)
+            future.set_result(response)
 
-    def _die(self, why: str) -> None:
+    def _fail_pending(self, reason: str) -> None:
         self.alive = False
         waiting, self._waiting = self._waiting, {}
         for future in waiting.values():
-            future.set_exception(Disconnected(why))
+            future.set_exception(Disconnected(reason))
 
 
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RaftConnection:
-    """A connection to a node that has said hello. Raises Unreachable: whatever goes wrong here, no request
-    was sent. If a server accepts and then says nothing, this may take longer than `timeout_s`, which limits only the
-    connecting."""
+    """Connect and wait for the node's hello. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = await world.connect(host, port, timeout_s=timeout_s)
     with greeting(connection, msgspec.DecodeError, TypeError, ValueError):
         hello = _decode(await connection.receive())
         if hello.get("hello") != HELLO:
-            raise Unreachable(f"what listens at {host}:{port} is not a node: {hello!r}")
+            raise Unreachable(f"the server at {host}:{port} is not a node: {hello!r}")
         applied = int(hello.get("applied", 0))
     return RaftConnection(world, connection, applied)

@@ -1,14 +1,17 @@
-"""What the node's errors mean for the outcome of a call (docs/reference/client-protocol.md).
+"""Classify the bundled node's errors (docs/reference/client-protocol.md).
 
-The node itself says whether an error is definite. But the node is what is being tested, so its word alone is not
-enough: an error is definite only if the node says so and this table, which knows what each error means, does not
-object.
+The node marks errors as definite, but it is the system under test, so this table must agree as well.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
+from raftstorm.harness.request_guard import BROKEN as BROKEN
+from raftstorm.harness.request_guard import MALFORMED as MALFORMED
+from raftstorm.harness.request_guard import NO_HELLO as NO_HELLO
+from raftstorm.harness.request_guard import REFUSED as REFUSED
+from raftstorm.harness.request_guard import TIMEOUT as TIMEOUT
 from raftstorm.harness.system import Definite, Indefinite, Refused
 
 BAD_REQUEST: Final = "bad-request"
@@ -36,26 +39,15 @@ MAY_BE_DEFINITE: Final = {
     "not-held": True,
     "condition-failed": True,
 }
-"""`unavailable` is definite for reads and for requests refused because of overload, `leader-changed` for reads: there
-the node's word counts."""
+"""Whether the node may mark each error as definite. For `unavailable` and `leader-changed` that depends on the request.
+"""
 
 STATE_SAYS_NO: Final = frozenset({"wrong-type", "out-of-range", "held", "not-held", "condition-failed"})
-"""The command became an entry of the log, but changed nothing."""
-
-REFUSED: Final = "connection-refused"
-"""The connection was refused, or broke before the server's hello: nothing was sent."""
-NO_HELLO: Final = "no-hello"
-"""No server spoke within the time: nothing was sent."""
-TIMEOUT: Final = "timeout"
-"""The request was sent, and no answer came in time."""
-BROKEN: Final = "connection-broken"
-"""The connection broke after the request was sent."""
-MALFORMED: Final = "malformed-answer"
-"""The answer makes no sense."""
+"""Errors from commands that were committed but changed nothing."""
 
 
 def refusal(answer: dict[str, Any]) -> Definite | Indefinite:
-    """The exception for an answer that is not ok."""
+    """Convert an error response into an exception."""
     error = answer.get("error")
     if not isinstance(error, str):
         return Indefinite(MALFORMED)

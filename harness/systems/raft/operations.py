@@ -1,7 +1,6 @@
-"""The node's operations as calls: the requests (docs/reference/client-protocol.md), and what their answers mean.
+"""Translate session operations into the bundled node's requests (docs/reference/client-protocol.md).
 
-Two classes share them: a session, and a session's command with a fixed number (`client`). They differ in how a command
-gets its number. An answer that lacks a required field proves nothing.
+Subclasses decide how a command gets its id. A response with a missing field is indeterminate.
 """
 
 from __future__ import annotations
@@ -15,117 +14,117 @@ from raftstorm.harness.systems.raft.errors import MALFORMED
 
 _MISSING: Final = object()
 OWNERS: Final = 8
-"""How many keys there are for the owners of a name."""
+"""The number of keys over which a name's owners are spread."""
 
 
 class RaftOperations(ABC):
     @abstractmethod
     async def _read(self, request: Mapping[str, Any], mode: str, min_index: int) -> dict[str, Any]:
-        """The answer to a read, if it is ok. Raises Definite, Indefinite."""
+        """Send a read and return the successful response. Raises Definite or Indefinite."""
 
     @abstractmethod
     async def _command(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """The answer to a command of the session, if it is ok. Raises Definite, Indefinite."""
+        """Send a command and return the successful response. Raises Definite or Indefinite."""
 
     # Plain values
 
     async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        return _answer(await self._read({"key": key}, mode, min_index))
+        return _result(await self._read({"key": key}, mode, min_index))
 
     async def write(self, key: str, value: Any) -> Answer:
-        return _done(await self._command({"op": "write", "key": key, "value": value}), value)
+        return _acknowledged(await self._command({"op": "write", "key": key, "value": value}), value)
 
     async def cas(self, key: str, expected: Any, new: Any) -> Answer:
-        answer = await self._command({"op": "cas", "key": key, "expected": expected, "new": new})
-        matched = answer.get("matched")
+        response = await self._command({"op": "cas", "key": key, "expected": expected, "new": new})
+        matched = response.get("matched")
         if not isinstance(matched, bool):
             raise Indefinite(MALFORMED)
-        value = new if matched else answer.get("value")
-        return Answer(value=value, matched=matched, log_index=_index(answer))
+        value = new if matched else response.get("value")
+        return Answer(value=value, matched=matched, log_index=_index(response))
 
     # Objects
 
     async def set_add(self, key: str, element: Any) -> Answer:
-        return _done(await self._command({"op": "set-add", "key": key, "element": element}), element)
+        return _acknowledged(await self._command({"op": "set-add", "key": key, "element": element}), element)
 
     async def set_remove(self, key: str, element: Any) -> Answer:
-        return _done(await self._command({"op": "set-remove", "key": key, "element": element}), element)
+        return _acknowledged(await self._command({"op": "set-remove", "key": key, "element": element}), element)
 
     async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Answer:
-        return _answer(await self._read({"key": key, "contains": element}, mode, min_index))
+        return _result(await self._read({"key": key, "contains": element}, mode, min_index))
 
     async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        return _answer(await self._read({"key": key}, mode, min_index), nothing=[])
+        return _result(await self._read({"key": key}, mode, min_index), default=[])
 
     async def counter_add(self, key: str, amount: int) -> Answer:
-        return _done(await self._command({"op": "counter-add", "key": key, "amount": amount}), amount)
+        return _acknowledged(await self._command({"op": "counter-add", "key": key, "amount": amount}), amount)
 
     async def counter_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        return _answer(await self._read({"key": key}, mode, min_index), nothing=0)
+        return _result(await self._read({"key": key}, mode, min_index), default=0)
 
     async def enqueue(self, key: str, element: Any) -> Answer:
-        return _done(await self._command({"op": "enqueue", "key": key, "element": element}), element)
+        return _acknowledged(await self._command({"op": "enqueue", "key": key, "element": element}), element)
 
     async def dequeue(self, key: str) -> Answer:
-        return _answer(await self._command({"op": "dequeue", "key": key}))
+        return _result(await self._command({"op": "dequeue", "key": key}))
 
     async def drain(self, key: str) -> Answer:
-        return _answer(await self._command({"op": "drain", "key": key}))
+        return _result(await self._command({"op": "drain", "key": key}))
 
     async def acquire(self, key: str) -> Answer:
-        return _answer(await self._command({"op": "acquire", "key": key}), field="token")
+        return _result(await self._command({"op": "acquire", "key": key}), field="token")
 
     async def acquire_for(self, key: str, seconds: float) -> Answer:
         request = {"op": "acquire", "key": key, "ttl_ms": round(seconds * 1000)}
-        return _answer(await self._command(request), field="token")
+        return _result(await self._command(request), field="token")
 
     async def release(self, key: str, token: int) -> Answer:
-        return _done(await self._command({"op": "release", "key": key, "token": token}), token)
+        return _acknowledged(await self._command({"op": "release", "key": key, "token": token}), token)
 
     async def generate(self) -> Answer:
-        return _answer(await self._command({"op": "generate"}))
+        return _result(await self._command({"op": "generate"}))
 
     # Several keys
 
     async def transact(self, steps: Sequence[Sequence[Any]]) -> Answer:
-        answer = _answer(await self._command({"op": "txn", "steps": steps}))
-        if not _are_steps(answer.value):
+        response = _result(await self._command({"op": "txn", "steps": steps}))
+        if not _are_steps(response.value):
             raise Indefinite(MALFORMED)
-        return answer
+        return response
 
     async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Answer:
-        return _answer(await self._read({"keys": keys}, mode, min_index))
+        return _result(await self._read({"keys": keys}, mode, min_index))
 
     async def claim(self, key: str, owner: int) -> Answer:
-        nobody, own = ["none", f"{key}/", None], ["w", f"{key}/{owner % OWNERS}", owner]
-        return _done(await self._command({"op": "txn", "steps": [nobody, own]}), owner)
+        unclaimed, own = ["none", f"{key}/", None], ["w", f"{key}/{owner % OWNERS}", owner]
+        return _acknowledged(await self._command({"op": "txn", "steps": [unclaimed, own]}), owner)
 
     async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        answer = await self.read_together([f"{key}/{place}" for place in range(OWNERS)], mode=mode, min_index=min_index)
-        if not isinstance(answer.value, list):
+        response = await self.read_together([f"{key}/{slot}" for slot in range(OWNERS)], mode=mode, min_index=min_index)
+        if not isinstance(response.value, list):
             raise Indefinite(MALFORMED)
-        return Answer(value=[owner for owner in answer.value if owner is not None], log_index=answer.log_index)
+        return Answer(value=[owner for owner in response.value if owner is not None], log_index=response.log_index)
 
 
-def _answer(answer: Mapping[str, Any], *, field: str = "value", nothing: Any = None) -> Answer:
-    """`nothing`: what null means, the answer for a key that holds nothing."""
-    value = answer.get(field, _MISSING)
+def _result(response: Mapping[str, Any], *, field: str = "value", default: Any = None) -> Answer:
+    """Extract a field of the response, substituting `default` for null."""
+    value = response.get(field, _MISSING)
     if value is _MISSING:
         raise Indefinite(MALFORMED)
-    return Answer(value=nothing if value is None else value, log_index=_index(answer))
+    return Answer(value=default if value is None else value, log_index=_index(response))
 
 
 def _are_steps(value: Any) -> bool:
-    """Readers of a history take such values apart."""
+    """Validate the shape of a transaction result, which checkers rely on."""
     return isinstance(value, list) and all(isinstance(step, list) and len(step) == 3 for step in value)
 
 
-def _done(answer: Mapping[str, Any], value: Any) -> Answer:
-    return Answer(value=value, log_index=_index(answer))
+def _acknowledged(response: Mapping[str, Any], value: Any) -> Answer:
+    return Answer(value=value, log_index=_index(response))
 
 
-def _index(answer: Mapping[str, Any]) -> int:
-    index = answer.get("index")
+def _index(response: Mapping[str, Any]) -> int:
+    index = response.get("index")
     if not isinstance(index, int):
         raise Indefinite(MALFORMED)
     return index

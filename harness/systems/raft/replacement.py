@@ -1,18 +1,13 @@
-"""Replacing nodes of the bundled system: machines that are lost for good, and empty ones that join under their names.
+"""Replace a permanently lost bundled node with an empty one of the same name.
 
-A node that comes back empty has forgotten what it acknowledged and for whom it voted. No majority may have relied on
-either. So:
+An empty node has forgotten its votes and acknowledgements, so no majority may depend on them.
 
-    lose     its server is killed and the others remove it from the membership. Everything on its disk is deleted, but
-             only when each of the others knows that the removal is committed: one that still acted by an older
-             configuration might be elected with the vote of a node that has forgotten what it held
-    replace  an empty server starts, which is no voter by its own configuration. The leadership is transferred until the
-             term is higher than any in which the lost node can have acknowledged anything. The new node becomes a
-             learner, catches up, and votes again
+`lose` kills the server and removes it from the membership. Its data is deleted only once every other node knows that
+the removal is committed; a node with an older configuration could otherwise win with the empty node's vote.
 
-Without the new term, an acknowledgement of the lost node that is still in transit would count for the new one. (Systems
-that give new nodes new names need none of this. Ongaro's dissertation, 4.1, leaves names to the operator of the
-cluster.)
+`replace` starts an empty non-voter and transfers leadership until the term exceeds any in which the lost node took
+part, so that its delayed acknowledgements are ignored. The new node then catches up as a learner and becomes a voter.
+Systems that give replacements new ids need none of this (see Ongaro's dissertation, 4.1).
 """
 
 from __future__ import annotations
@@ -27,13 +22,12 @@ from raftstorm.harness.systems.raft.membership import ASK_AGAIN_S, PATIENCE_S, R
 from raftstorm.harness.world import World
 
 UNSEEN_TERMS: Final = 1
-"""Elections that may have begun after the last look at a node and before its end."""
+"""The number of elections that may have started between the last status poll and the kill."""
 
 
 class Wiping(Protocol):
     async def wipe(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
-        """Deletes what a node's disk holds, and makes it a newcomer. `left`: what is still there. Raises
-        ControlError."""
+        """Delete the node's data and make it a non-voter. The result's `left` lists remaining files."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +38,7 @@ class _Loss:
 
 
 class RaftReplacements:
-    """A `Replacements`. `membership` is the one that other faults change."""
+    """Implements `Replacements`. `membership` is shared with membership faults."""
 
     def __init__(
         self, world: World, nodes: Sequence[Node], system: Wiping, processes: Processes, membership: RaftMembership
@@ -97,8 +91,7 @@ class RaftReplacements:
         )
 
     async def _wipe(self, names: Collection[str]) -> dict[str, Mapping[str, Any]]:
-        """Deletes the data of those that may still have some: a node must not start from half of its data. Raises
-        ControlError."""
+        """Finish deleting the nodes' data, since a node must not start from part of it. Raises ControlError."""
         wiped = {}
         for node in self._nodes:
             if node.name in names and node.name in self._unwiped:
@@ -114,17 +107,18 @@ class RaftReplacements:
         )
 
     async def _reach_term(self, term: int) -> str:
-        """Transfers the leadership until somebody leads in this term or a later one. Returns why that failed, or
-        nothing."""
-        last_ns = self._world.now() + int(PATIENCE_S * 1e9)
-        while self._world.now() < last_ns:
+        """Transfer leadership until the leader has at least this term. Return an error message, or ""."""
+        deadline_ns = self._world.now() + int(PATIENCE_S * 1e9)
+        while self._world.now() < deadline_ns:
             statuses = await self._membership.statuses()
             leader = self._membership.leader(statuses)
             if leader is not None and term_of(leader) >= term:
                 return ""
-            heirs = [name for name in self._membership.wanted() if name in statuses and statuses[name] is not leader]
-            if leader is not None and heirs:
-                await self._membership.transfer(max(heirs, key=lambda name: int(statuses[name]["applied"])))
+            successors = [
+                name for name in self._membership.wanted() if name in statuses and statuses[name] is not leader
+            ]
+            if leader is not None and successors:
+                await self._membership.transfer(max(successors, key=lambda name: int(statuses[name]["applied"])))
             await self._world.sleep(ASK_AGAIN_S)
         return f"nobody leads in term {term} or a later one"
 

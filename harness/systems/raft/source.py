@@ -1,6 +1,4 @@
-"""The node's sources, as files. The harness ships them and reads their catalogue of bugs; only the simulator imports
-them. So an unchanged harness can test a changed node.
-"""
+"""Read the catalogue of deliberate bugs from a node's source directory, without importing the node."""
 
 from __future__ import annotations
 
@@ -17,7 +15,7 @@ _BUGS: Final = "bugs.py"
 
 
 def bugs_of(root: Path) -> dict[str, Bug]:
-    """The deliberate bugs of the node in this folder, by name. Raises BadInput."""
+    """Return the deliberate bugs of the node in this directory, by name. Raises BadInput."""
     path = root / _BUGS
     if not path.is_file():
         return {}
@@ -29,9 +27,9 @@ def bugs_of(root: Path) -> dict[str, Bug]:
         raise BadInput(f"The catalogue of bugs {path} cannot be read: {type(error).__name__}: {error}.") from error
 
 
-def _bug(name: str, described: Any) -> Bug:
-    """The catalogue of another version's node may say less, or more. Raises msgspec.ValidationError."""
-    told = {field: getattr(described, field) for field in Bug.__struct_fields__ if hasattr(described, field)}
-    if "found_by" in told:
-        told["found_by"] = dict(told["found_by"])
-    return msgspec.convert({**told, "name": name}, Bug)
+def _bug(name: str, entry: Any) -> Bug:
+    """Convert a catalogue entry, which may come from another version with other fields."""
+    fields = {field: getattr(entry, field) for field in Bug.__struct_fields__ if hasattr(entry, field)}
+    if "found_by" in fields:
+        fields["found_by"] = dict(fields["found_by"])
+    return msgspec.convert({**fields, "name": name}, Bug)

@@ -1,8 +1,4 @@
-"""Install, start and inspect the bundled node.
-
-The place provides what a node needs: the sources, libfaketime, and the scripts that start a server and find it.
-Everything else goes over the control connection, one command for each step, to the paths in the node's layout.
-"""
+"""Install, start and inspect the bundled node. The backend has already copied its sources to every node."""
 
 from __future__ import annotations
 
@@ -36,21 +32,22 @@ ENVIRONMENT: Final = {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
 
 
 SMALL_FILES: Final = {"segment_bytes": 32 << 10, "snapshot_every_entries": 500, "trailing_entries": 100}
-"""With a few hundred operations a second there is a snapshot every few seconds, and usually a segment that is not the
-last. So there are files that are renamed, removed, and can be damaged."""
+"""Settings that produce a snapshot every few seconds and several log segments, for disk faults to hit."""
 
 
 class Digests(msgspec.Struct):
-    """A node's answer to the request `state`."""
+    """A node's response to the `state` request."""
 
     index: int
     digests: dict[str, str]
 
 
 class RaftSystem:
-    """A `System`. Options: `bug`; `source` (a changed node's folder); `small_files` (for nodes whose disks can fail: a
-    short run needs many of them); and `config`: fields of the node's own configuration, such as election_timeout_s, or
-    `voters`, if only some of the nodes vote at first."""
+    """The bundled node.
+
+    Its options are `bug`, `source` (a directory with a modified node), `small_files` and `config` (overrides of the
+    node's configuration, such as `election_timeout_s` or the initial `voters`).
+    """
 
     name = "raft"
     packages: Final[Sequence[str]] = ()
@@ -71,7 +68,7 @@ class RaftSystem:
         return (ElectionSafety(), LeaderSafety(), StateMachineSafety(), NodeLogs())
 
     def check(self, options: Mapping[str, Any]) -> None:
-        """Checks what can be checked before there is a cluster. Raises BadInput."""
+        """Validate the source directory and the bug name. Raises BadInput."""
         root = _root(options)
         node_files(root)
         bug = options.get("bug")
@@ -106,47 +103,45 @@ class RaftSystem:
         return RaftKeyValue(world, node, timeout_s=timeout_s, session=session)
 
     def membership(self, world: World, nodes: Sequence[Node]) -> RaftMembership:
-        """How nodes leave and come back."""
         return RaftMembership(world, nodes)
 
     def replacements(
         self, world: World, nodes: Sequence[Node], processes: Processes, membership: Membership
     ) -> RaftReplacements:
-        """How nodes are lost, and replaced."""
         assert isinstance(membership, RaftMembership)
         return RaftReplacements(world, nodes, self, processes, membership)
 
     async def wipe(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
         """Deletes everything on the node's disk, and makes its server a non-voter on its next start. Returns how many
         files there were, and which are left. Raises ControlError."""
-        own = msgspec.json.decode(await node.control.read_file(config_path(node)), type=dict[str, Any])
-        own["voters"] = [other.name for other in nodes if other.name != node.name]
-        await node.control.write_file(config_path(node), msgspec.json.encode(own))
+        config = msgspec.json.decode(await node.control.read_file(config_path(node)), type=dict[str, Any])
+        config["voters"] = [other.name for other in nodes if other.name != node.name]
+        await node.control.write_file(config_path(node), msgspec.json.encode(config))
         return await remove_data(node)
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """On its own connection: a status that still arrives over an old one says little about a node."""
-        asking = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
+        """Query the status over a new connection, which also proves that the node accepts clients."""
+        client = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
         try:
-            answer = await asking.status()
-            return msgspec.convert({**answer, "id": answer.get("node")}, Status)
+            response = await client.status()
+            return msgspec.convert({**response, "id": response.get("node")}, Status)
         except (Definite, Indefinite, msgspec.ValidationError):
             return None
         finally:
-            asking.close()
+            client.close()
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
-        """Nothing of a node that does not know the request, like those of version 0.1.0."""
-        asking = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
+        """Return digests of the node's state. They are empty for older nodes that do not support the request."""
+        client = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
         try:
-            told = msgspec.convert(await asking.ask({"op": "state"}), Digests)
-            return {"the log": Held(told.index, dict(told.digests))}
+            digests = msgspec.convert(await client.ask({"op": "state"}), Digests)
+            return {"the log": Held(digests.index, dict(digests.digests))}
         except Definite as error:
             return {} if str(error) == BAD_REQUEST else None
         except (Indefinite, msgspec.ValidationError):
             return None
         finally:
-            asking.close()
+            client.close()
 
     def log_files(self, node: Node) -> Mapping[str, str]:
         return {"node.log": log_path(node), "trace.jsonl": trace_path(node)}

@@ -103,7 +103,7 @@ def test_a_mistake_is_told_with_its_line(folder: Path, old: str, new: str, place
     assert old in GOOD
     with pytest.raises(BadInput) as error:
         read_config(written(GOOD.replace(old, new, 1)))
-    assert str(error.value) == f"The night file night.toml does not fit at {place}: {why}"
+    assert str(error.value) == f"The night file night.toml is invalid at {place}: {why}"
 
 
 def test_nothing_is_begun_where_there_is_a_mistake(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""An etcd that is one script: says its version, then answers each request with the next thing that it was told."""
+"""A fake etcd gateway that replies to requests from a script."""
 
 from __future__ import annotations
 

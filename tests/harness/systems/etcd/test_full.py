@@ -1,4 +1,4 @@
-"""An etcd whose database is full, where etcd is installed: what it says of writes that it let in and that filled it."""
+"""Outcomes of writes that exceed the quota of a real etcd."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def etcd(folder: Path, quota_bytes: int) -> Iterator[Node]:
     ],
     ids=["writes", "locks"],
 )
-def test_nothing_is_there_that_certainly_did_not_happen(
+def test_definitely_failed_writes_are_not_stored(
     quota_bytes: int, call: Callable[[EtcdSession, str], Awaitable[Answer]], tmp_path: Path
 ) -> None:
     async def outcome(world: World, node: Node, key: str) -> Exception | None:

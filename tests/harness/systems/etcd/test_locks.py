@@ -1,4 +1,4 @@
-"""Locks by etcd's lock and lease calls: one node, scripted, in virtual time."""
+"""Lock and lease operations against a fake etcd."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_release(answers: list[Any], outcome: Any) -> None:
         (RELEASE, [lock_key(8), SILENCE]),
     ],
 )
-def test_what_may_be_held_by_nobody_is_given_up_though_the_session_is_closed(call: Call, answers: list[Any]) -> None:
+def test_an_orphaned_lease_is_revoked_after_the_session_closes(call: Call, answers: list[Any]) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [*answers, Error("etcdserver: no leader"), CLOSE, done(9)])
 
@@ -114,7 +114,7 @@ def test_an_acquire_that_is_cancelled_holds_nothing() -> None:
 
 
 @pytest.mark.parametrize(("seconds", "ttl"), [(1.0, "1"), (2.5, "3")])
-def test_a_hold_lasts_so_long_or_longer(seconds: float, ttl: str) -> None:
+def test_the_ttl_is_rounded_up(seconds: float, ttl: str) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [LEASE, LOCKED, lock_key(8)])
     ask(world, lambda kv: kv.acquire_for("k", seconds))

@@ -1,4 +1,4 @@
-"""A panic is a finding, unless its server was on its way out."""
+"""A panic is an anomaly unless the server had been removed."""
 
 from __future__ import annotations
 

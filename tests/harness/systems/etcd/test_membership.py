@@ -1,4 +1,4 @@
-"""How nodes of etcd leave and come back, told by a cluster that keeps etcd's rules and has no servers."""
+"""Membership changes against a model of an etcd cluster."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def effective(evidence: Evidence) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("name", ["n1", "n3"])
-def test_who_has_left_comes_back_as_a_new_member(name: str) -> None:
+def test_a_removed_node_rejoins_as_a_new_member(name: str) -> None:
     cluster = Members()
     others = [other for other in NAMES if other != name]
     assert effective(cluster.run(cluster.membership.remove("f1", [name]))) == {"members": others}
@@ -141,7 +141,7 @@ def test_one_by_one_until_one_is_left() -> None:
     assert cluster.joined == [("n1", ["n1", "n3"]), ("n2", list(NAMES))]
 
 
-def test_who_is_to_stay_votes_before_all_others_leave() -> None:
+def test_the_last_voter_stays_until_another_is_promoted() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n3"])))
     cluster.troubles[PROMOTE] = [BEHIND] * 999
@@ -153,7 +153,7 @@ def test_who_is_to_stay_votes_before_all_others_leave() -> None:
     assert (list(cluster.ids), cluster.leader) == (["n3"], "n3")
 
 
-def test_who_was_taken_out_twice_is_back_after_both() -> None:
+def test_overlapping_removals_must_both_end() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
     effective(cluster.run(cluster.membership.remove("f2", ["n2", "n3"])))
@@ -162,7 +162,7 @@ def test_who_was_taken_out_twice_is_back_after_both() -> None:
     assert cluster.run(cluster.membership.remove("f3", NAMES)).trouble == "no member would be left"
 
 
-def test_a_removal_of_unknown_outcome_is_seen_through() -> None:
+def test_an_indeterminate_removal_is_completed() -> None:
     """It could happen later, when nobody expects it."""
     cluster = Members()
     cluster.troubles[REMOVE] = [SILENCE] * 20
@@ -173,7 +173,7 @@ def test_a_removal_of_unknown_outcome_is_seen_through() -> None:
     assert cluster.ids["n2"] == 100
 
 
-def test_where_a_removal_was_refused_all_is_as_it_was() -> None:
+def test_a_refused_removal_changes_nothing() -> None:
     cluster = Members()
     cluster.troubles[REMOVE] = [Error("raft proposal dropped")] * 999
     assert "proposal-dropped" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).trouble)
@@ -189,7 +189,7 @@ def test_a_newcomer_that_has_to_catch_up() -> None:
     assert (cluster.ids["n2"], cluster.joined) == (100, [("n2", list(NAMES))])
 
 
-def test_a_machine_that_is_busy() -> None:
+def test_slow_server_starts() -> None:
     """Patience is for when nothing is done: a server's start alone may take longer."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
@@ -198,14 +198,14 @@ def test_a_machine_that_is_busy() -> None:
     assert cluster.joined == [("n2", list(NAMES))]
 
 
-def test_newcomers_that_always_end_are_given_up() -> None:
+def test_learners_that_keep_exiting_are_abandoned() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
     cluster.troubles["start"] = [ServerEnded("n2", "member count is unequal")] * 10_000
     assert "not yet" in str(cluster.run(cluster.membership.restore("f1")).trouble)
 
 
-def test_a_newcomer_that_ends_joins_anew() -> None:
+def test_a_learner_that_exits_is_added_again() -> None:
     """Whom it asked had not heard of it yet."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
@@ -214,7 +214,7 @@ def test_a_newcomer_that_ends_joins_anew() -> None:
     assert (cluster.ids["n2"], cluster.joined) == (102, [("n2", list(NAMES))] * 3)
 
 
-def test_handing_over() -> None:
+def test_leadership_transfer() -> None:
     cluster = Members()
     assert effective(cluster.run(cluster.membership.transfer("n3"))) == {"leader": "n3", "term": 4}
     assert cluster.run(cluster.membership.transfer("n3")).trouble == "n3 leads already"
@@ -222,7 +222,7 @@ def test_handing_over() -> None:
     assert "n2 is not a member" in str(cluster.run(cluster.membership.transfer("n2")).trouble)
 
 
-def test_while_nobody_leads() -> None:
+def test_without_a_leader() -> None:
     cluster = Members()
     cluster.leader = None
     for trying in (

@@ -1,4 +1,4 @@
-"""etcd as processes of this machine: one sentence where it is not installed."""
+"""etcd on the local backend."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local proc
 
 
 @pytest.mark.parametrize("cluster", ["auto", "local"])
-def test_where_it_is_not_installed_that_is_told_before_anything_is_started(tmp_path: Path, cluster: str) -> None:
+def test_a_missing_executable_is_reported_before_the_start(tmp_path: Path, cluster: str) -> None:
     commands = tmp_path / "bin"
     commands.mkdir()
     (commands / "sh").symlink_to(str(which("sh")))

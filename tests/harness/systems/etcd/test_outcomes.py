@@ -1,4 +1,4 @@
-"""What a session makes of etcd's answers, errors and silences: one node, scripted, in virtual time."""
+"""Classification of etcd's responses, errors and timeouts."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ TXN: Call = lambda kv: kv.transact([["r", "k", None], ["append", "l", 3]])  # no
         (WRITE, Error("", 500), (Indefinite, "unknown-error: ")),
     ],
 )
-def test_answers(call: Call, answer: Any, outcome: Any) -> None:
+def test_responses(call: Call, answer: Any, outcome: Any) -> None:
     world = VirtualWorld()
     FakeEtcd(world, [answer])
     assert ask(world, call) == [outcome]
@@ -96,7 +96,7 @@ def test_every_error_of_the_table(call: Call, message: str) -> None:
         ("etcdserver: unhealthy cluster", True),
     ],
 )
-def test_what_matters_most_in_the_table(message: str, definite: bool) -> None:
+def test_key_error_classifications(message: str, definite: bool) -> None:
     """Each was looked up in etcd's source: whether it can be said after a proposal was handed to raft."""
     assert issubclass(MEANINGS[message].kind, Definite) is definite
 
@@ -111,14 +111,14 @@ def test_what_matters_most_in_the_table(message: str, definite: bool) -> None:
         (Error("not found", 404), "connection-refused"),
     ],
 )
-def test_nothing_was_sent_before_the_node_told_its_version(greeting: Any, reason: str) -> None:
+def test_failures_before_the_handshake_are_definite(greeting: Any, reason: str) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [], greeting)
     assert ask(world, WRITE) == [(Definite, reason)]
     assert etcd.requests == []
 
 
-def test_nobody_listens() -> None:
+def test_connection_refused() -> None:
     assert ask(VirtualWorld(), WRITE) == [(Definite, "connection-refused")]
 
 
@@ -138,7 +138,7 @@ def test_a_connection_that_died_meanwhile_was_not_used() -> None:
     assert etcd.connections == 2
 
 
-def test_after_a_timeout_the_next_call_dials_anew() -> None:
+def test_reconnects_after_a_timeout() -> None:
     """Or it would take the late answer for its own."""
     world = VirtualWorld()
     etcd = FakeEtcd(world, [SILENCE, done(9)])
@@ -161,7 +161,7 @@ def test_nothing_is_sent_twice() -> None:
 
 
 @pytest.mark.parametrize(("call", "local"), [(READ, False), (SEQUENTIAL, True), (STALE, True)])
-def test_what_reads_ask_for(call: Call, local: bool) -> None:
+def test_read_requests(call: Call, local: bool) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(9)])
     ask(world, call)
@@ -176,7 +176,7 @@ def test_a_sequential_read_waits_for_what_the_client_has_seen() -> None:
     assert len(etcd.requests) == 3
 
 
-def test_a_node_that_does_not_catch_up_answers_nothing() -> None:
+def test_a_lagging_node_fails_the_read() -> None:
     world = VirtualWorld()
     FakeEtcd(world, [done(5)] * 1000)
     assert ask(world, SEQUENTIAL) == [(Definite, "not-caught-up")]
@@ -220,13 +220,13 @@ def test_a_transaction_reads_and_writes_if_nothing_has_changed() -> None:
         ([ranges(8)], (Definite, "malformed-answer")),
     ],
 )
-def test_transactions_that_come_to_nothing(answers: list[Any], outcome: Any) -> None:
+def test_failed_transactions(answers: list[Any], outcome: Any) -> None:
     world = VirtualWorld()
     FakeEtcd(world, answers)
     assert ask(world, TXN) == [outcome]
 
 
-def test_what_only_reads_is_one_request() -> None:
+def test_a_read_only_transaction_is_one_request() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [ranges(8, kvs(pair("k", "4")), {})])
     steps = [["r", "k", None], ["r", "l", None]]

@@ -1,4 +1,4 @@
-"""Installing and looking at etcd: what it is told, and what its status says."""
+"""etcd's configuration, status and state hash."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def nodes() -> list[Node]:
     return [Node(f"n{n}", "127.0.0.1", 32000 + n, f"10.0.0.{n}:7000", FakeControl()) for n in (1, 2)]
 
 
-def test_a_node_is_told_where_it_is_and_who_the_others_are() -> None:
+def test_configuration_lists_all_members() -> None:
     told = configuration(nodes()[1], nodes())
     assert told["name"] == "n2"
     assert told["initial-cluster"] == "n1=http://10.0.0.1:7000,n2=http://10.0.0.2:7000"
@@ -48,7 +48,7 @@ def test_a_node_is_told_where_it_is_and_who_the_others_are() -> None:
     assert told["enable-grpc-gateway"] is True
 
 
-def test_everything_lies_where_the_layout_says() -> None:
+def test_configuration_follows_the_layout() -> None:
     layout = under("/somewhere/n1", listen="127.0.0.5", client_port=8101, peer_port=7101)
     one = Node("n1", "127.0.0.1", 8101, "127.0.0.9:7201", FakeControl(), layout)
     told = configuration(one, [one])
@@ -139,7 +139,7 @@ def test_faults_that_need_the_clock_or_break_the_disk_are_not_for_etcd() -> None
     ],
     ids=["settled", "still applying", "ends"],
 )
-def test_what_a_member_holds_is_told_when_it_has_settled(indexes: list[Any], state: Any) -> None:
+def test_state_is_reported_once_the_index_is_stable(indexes: list[Any], state: Any) -> None:
     before, after = ({"raftAppliedIndex": one} if isinstance(one, str) else one for one in indexes)
     world = VirtualWorld()
     etcd = FakeEtcd(world, [before, {"header": {"revision": "40"}, "hash": 1234}, after], {"etcdserver": "3.5.10"})

@@ -1,4 +1,4 @@
-"""Steps of transactions, worked out from what their keys held."""
+"""Client-side evaluation of transaction steps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Watches by etcd's watch call: one node whose streams are scripted, in virtual time."""
+"""Watches against scripted event streams."""
 
 from __future__ import annotations
 
@@ -97,14 +97,14 @@ def watch(world: VirtualWorld, *afters: int) -> list[Any]:
     return world.run(main())
 
 
-def test_events_come_as_they_were_told() -> None:
+def test_events_arrive_in_order() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7)), 0.01, put((4, "w/1", 8), (5, "w/0", 9))]])
     assert watch(world, 2) == [[[3, "w/0", 7], [4, "w/1", 8], [5, "w/0", 9]]]
     assert streams.asked == [{"key": text("w/"), "range_end": text("w0"), "start_revision": "3"}]
 
 
-def test_a_stream_goes_on_from_call_to_call() -> None:
+def test_a_stream_is_reused_between_calls() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7)), 2, put((4, "w/1", 8))]])
     assert watch(world, 0, 3, 3, 3, 3, 4) == [[[3, "w/0", 7]], [], [], [], [[4, "w/1", 8]], []]
@@ -118,7 +118,7 @@ def test_another_revision_is_another_stream() -> None:
     assert [asked["start_revision"] for asked in streams.asked] == ["3", "2"]
 
 
-def test_what_was_told_before_a_stream_ended_is_an_answer() -> None:
+def test_events_before_a_disconnect_are_returned() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7)), ENDS], [CREATED, ENDS], [CREATED, put((4, "w/1", 8))]])
     first, second, third = watch(world, 0, 3, 3)
@@ -137,7 +137,7 @@ def test_what_was_told_before_a_stream_ended_is_an_answer() -> None:
         ([], Indefinite),
     ],
 )
-def test_a_stream_that_says_no(message: Any, kind: type) -> None:
+def test_stream_errors(message: Any, kind: type) -> None:
     world = VirtualWorld()
     FakeStreams(world, [[message], [CREATED, put((3, "w/0", 7))]])
     said, after = watch(world, 0, 0)
@@ -145,7 +145,7 @@ def test_a_stream_that_says_no(message: Any, kind: type) -> None:
     assert after == [[3, "w/0", 7]]
 
 
-def test_nobody_there() -> None:
+def test_connection_refused() -> None:
     assert watch(VirtualWorld(), 0) == [(Definite, "connection-refused")]
 
 

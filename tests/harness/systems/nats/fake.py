@@ -1,5 +1,4 @@
-"""A NATS server that is one script: greets, knows the stream, then answers each request with the next thing that it was
-told."""
+"""A fake NATS server that replies to requests from a script."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What calls to NATS send, and what becomes of each answer, error and silence."""
+"""Classification of NATS's responses, errors and timeouts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ PUBLISH: Call = lambda session: session.publish("s", 5, name="s-5")  # noqa: E73
         (CLOSE, (Indefinite, "connection-broken")),
     ],
 )
-def test_a_message_has_certainly_not_been_stored_only_if_the_server_knows(answer: Any, outcome: Any) -> None:
+def test_publish_outcomes(answer: Any, outcome: Any) -> None:
     world = VirtualWorld()
     nats = FakeNats(world, [answer])
     assert ask(world, PUBLISH) == [outcome]
@@ -62,7 +62,7 @@ def test_a_message_has_certainly_not_been_stored_only_if_the_server_knows(answer
     [([SILENCE], (Definite, "no-hello")), ([CLOSE], (Definite, "connection-refused"))],
     ids=["silent", "breaks"],
 )
-def test_while_the_stream_is_looked_for_nothing_has_been_sent(stream: list[Any], outcome: Any) -> None:
+def test_failures_during_stream_lookup_are_definite(stream: list[Any], outcome: Any) -> None:
     world = VirtualWorld()
     nats = FakeNats(world, [], stream=stream)
     assert ask(world, PUBLISH) == [outcome]
@@ -73,13 +73,13 @@ def test_without_a_server_nothing_has_been_sent() -> None:
     assert ask(VirtualWorld(), PUBLISH) == [(Definite, "connection-refused")]
 
 
-def test_the_stream_is_made_when_that_is_possible() -> None:
+def test_stream_creation_is_retried() -> None:
     world = VirtualWorld()
     FakeNats(world, [{"seq": 1}], stream=[NOBODY, no(10059), no(10008), no(10059), KNOWN])
     assert ask(world, PUBLISH) == [Answer(value=5, log_index=1)]
 
 
-def test_an_answer_that_comes_late_is_not_the_next_ones() -> None:
+def test_a_late_response_is_not_matched_to_the_next_request() -> None:
     world = VirtualWorld()
     nats = FakeNats(world, [SILENCE, {"seq": 2}])
     assert ask(world, PUBLISH, PUBLISH) == [(Indefinite, "timeout"), Answer(value=5, log_index=2)]

@@ -1,4 +1,4 @@
-"""Installing and looking at NATS; and a whole run where it is installed."""
+"""NATS's configuration, status and replica comparison, and a run against a real server."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.harness.whole_runs import run
 NODES = [Node(f"n{n}", "127.0.0.1", 32000 + n, f"10.0.0.{n}:7000", None) for n in (1, 2, 3)]  # type: ignore[arg-type]
 
 
-def test_servers_are_told_of_each_other_where_cuts_can_reach_them() -> None:
+def test_servers_advertise_their_peer_addresses() -> None:
     told = json.loads(configuration(NODES[1], NODES, None))
     assert told["cluster"]["advertise"] == "10.0.0.2:7000"
     assert told["cluster"]["routes"] == ["nats://10.0.0.1:7000", "nats://10.0.0.3:7000"]
@@ -34,13 +34,13 @@ def test_servers_are_told_of_each_other_where_cuts_can_reach_them() -> None:
     assert json.loads(configuration(NODES[1], NODES, "always"))["jetstream"]["sync_interval"] == "always"
 
 
-def test_what_a_run_has_where_nothing_is_asked_for() -> None:
+def test_default_workload() -> None:
     assert build_experiment({"system": "nats", "cluster": "local"}).workload == ("stream",)
     assert build_experiment({"system": "nats", "workload": "register"}).workload == ("register",)
     assert {SYSTEM.name, SYNCED.name} == {"nats", "nats-synced"}
 
 
-def test_a_stream_has_so_many_replicas_at_most() -> None:
+def test_replica_limit() -> None:
     with pytest.raises(BadInput, match="at most 5 replicas: give --nodes 5"):
         VirtualWorld().run(SYSTEM.install([*NODES, *NODES], {}))
 
@@ -80,7 +80,7 @@ def groups(account: str, name: str) -> dict[str, Any]:
         "silent",
     ],
 )
-def test_what_a_node_says_of_itself(answers: list[Any], status: Any, state: Any) -> None:
+def test_status_and_state(answers: list[Any], status: Any, state: Any) -> None:
     def told(asked: Any) -> Any:
         world = VirtualWorld()
         FakeNats(world, list(answers))
@@ -93,7 +93,7 @@ def test_what_a_node_says_of_itself(answers: list[Any], status: Any, state: Any)
 
 @pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 @pytest.mark.skipif(which("nats-server") is None, reason="nats-server (Debian's package) is not installed")
-def test_nats_installed_here(tmp_path: Path) -> None:
+def test_local_run(tmp_path: Path) -> None:
     story = '[[fault]]\nat = 3\nfor = 1\nkind = "pause"\nnodes = ["n2"]\n'
     (tmp_path / "story.toml").write_text(story)
     command = ["run", "--system", "nats", "--cluster", "local", "--nodes", "3", "--seed", "1", "--json"]

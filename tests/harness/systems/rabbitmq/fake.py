@@ -1,5 +1,4 @@
-"""A RabbitMQ server that is one script: greets, knows every queue, then answers each request with the next thing that
-it was told."""
+"""A fake RabbitMQ server that replies to requests from a script."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What calls to RabbitMQ send, and what becomes of each answer, error and silence."""
+"""Classification of RabbitMQ's responses, errors and timeouts."""
 
 from __future__ import annotations
 
@@ -42,9 +42,7 @@ ACK, EMPTY = [Basic.Ack(1)], [Basic.GetEmpty()]
         (CLOSE, (Indefinite, "connection-broken")),
     ],
 )
-def test_an_element_is_certainly_not_in_the_queue_only_if_nobody_was_asked_to_store_it(
-    answer: Any, outcome: Any
-) -> None:
+def test_enqueue_outcomes(answer: Any, outcome: Any) -> None:
     world = VirtualWorld()
     rabbit = FakeRabbit(world, [answer])
     assert ask(world, PUT) == [outcome]
@@ -54,7 +52,7 @@ def test_an_element_is_certainly_not_in_the_queue_only_if_nobody_was_asked_to_st
 
 
 @pytest.mark.parametrize("answer", [SILENCE, CLOSE, [Connection.Close(541, "INTERNAL_ERROR", 0, 0)]])
-def test_while_the_queue_is_made_nothing_has_been_sent(answer: Any) -> None:
+def test_failures_during_queue_declaration_are_definite(answer: Any) -> None:
     world = VirtualWorld()
     FakeRabbit(world, [], declared=answer)
     [(kind, _)] = ask(world, PUT)
@@ -65,7 +63,7 @@ def test_without_a_server_nothing_has_been_sent() -> None:
     assert ask(VirtualWorld(), PUT, TAKE) == [(Definite, "connection-refused")] * 2
 
 
-def test_what_was_received_is_acknowledged() -> None:
+def test_received_messages_are_acknowledged() -> None:
     world = VirtualWorld()
     rabbit = FakeRabbit(world, [element(1, 7), EMPTY])
     assert ask(world, TAKE, TAKE) == [7, None]
@@ -73,7 +71,7 @@ def test_what_was_received_is_acknowledged() -> None:
 
 
 @pytest.mark.parametrize("answer", [SILENCE, CLOSE, [*element(1, 7)[:2], Channel.Close(404, "NOT_FOUND", 0, 0)]])
-def test_what_was_not_received_stays_in_the_queue(answer: Any) -> None:
+def test_a_failed_dequeue_is_definite(answer: Any) -> None:
     world = VirtualWorld()
     rabbit = FakeRabbit(world, [answer, element(1, 7)])
     (kind, _), value = ask(world, TAKE, TAKE)
@@ -104,5 +102,5 @@ def test_without_the_extra(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Captu
         monkeypatch.delitem(sys.modules, name)
     assert command("run", "--system", "rabbitmq") == 3
     assert capsys.readouterr().err == (
-        "raftstorm: --system rabbitmq takes pamqp, which is not installed: pip install pamqp.\n"
+        "raftstorm: --system rabbitmq needs pamqp, which is not installed: pip install pamqp.\n"
     )

@@ -1,4 +1,4 @@
-"""What a node says about itself, through erl_call."""
+"""Parsing the status that erl_call prints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What RabbitMQ's nodes are told, and by which promise its queues are judged."""
+"""RabbitMQ's configuration and attributes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NODES = [
 ]
 
 
-def test_nodes_know_each_other_by_the_addresses_that_cuts_reach() -> None:
+def test_node_names_use_peer_addresses() -> None:
     lines = configuration(NODES[0], NODES).decode().splitlines()
     assert [line for line in lines if ".nodes." in line] == [
         "cluster_formation.classic_config.nodes.n1 = n1@10.0.0.1",
@@ -37,7 +37,7 @@ def test_nodes_know_each_other_by_the_addresses_that_cuts_reach() -> None:
     ("system", "judged_by"),
     [("raft", ["linearizable", "total-queue", "statistics"]), ("rabbitmq", ["total-queue", "statistics"])],
 )
-def test_its_queues_are_judged_by_what_it_promises(system: str, judged_by: list[str]) -> None:
+def test_queues_are_checked_as_at_least_once(system: str, judged_by: list[str]) -> None:
     checkers = WORKLOAD.checkers(Experiment(system=system).workload_options)
     assert [checker.name for checker in checkers] == judged_by
     assert [getattr(checker, "at_least_once", None) for checker in checkers][-2] == (system == "rabbitmq")

@@ -1,4 +1,4 @@
-"""What a session makes of a node's answers and silences: one node, scripted, in virtual time."""
+"""Classification of the bundled node's responses and timeouts."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def refusal(error: str, definite: Any) -> dict[str, Any]:
         (READ, SILENCE, (Indefinite, "timeout")),
     ],
 )
-def test_answers(call: Call, answer: Any, outcome: Any) -> None:
+def test_responses(call: Call, answer: Any, outcome: Any) -> None:
     world = VirtualWorld()
     FakeNode(world, [answer])
     assert ask(world, call) == [outcome]
@@ -134,7 +134,7 @@ def test_before_hello_nothing_was_sent(greeting: Any, outcome: Any) -> None:
     assert fake.requests == []
 
 
-def test_nobody_listens() -> None:
+def test_connection_refused() -> None:
     assert ask(VirtualWorld(), WRITE) == [(Definite, "connection-refused")]
 
 
@@ -161,7 +161,7 @@ def test_requests() -> None:
 
 
 @pytest.mark.parametrize("trouble", [CLOSE, SILENCE, b"garbage\n"])
-def test_the_next_call_dials_anew_and_the_session_goes_on(trouble: Any) -> None:
+def test_the_session_survives_a_reconnect(trouble: Any) -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [trouble, {"ok": True, "index": 12}])
     first, second = ask(world, WRITE, WRITE)

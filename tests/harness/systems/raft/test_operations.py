@@ -1,4 +1,4 @@
-"""Every operation of a session: what it asks, and what it makes of the node's answers. One node, scripted."""
+"""The request and response of each operation of the bundled node."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_exchanges(call: Call, asked: dict[str, Any], says: dict[str, Any], valu
 
 
 @pytest.mark.parametrize("word", ["held", "not-held", "condition-failed", "wrong-type", "out-of-range"])
-def test_what_the_state_refuses(word: str) -> None:
+def test_state_machine_rejections(word: str) -> None:
     world = VirtualWorld()
     FakeNode(world, [refusal(word, True), refusal(word, False)])
     acquire: Call = lambda s: s.acquire("k")  # noqa: E731
@@ -67,7 +67,7 @@ def test_what_the_state_refuses(word: str) -> None:
 
 
 @pytest.mark.parametrize("call", [exchange[0] for exchange in EXCHANGES])
-def test_answers_that_make_no_sense(call: Call) -> None:
+def test_malformed_responses(call: Call) -> None:
     world = VirtualWorld()
     FakeNode(world, [{"ok": True}, {"ok": True, "index": "twelve", "value": 1, "token": 1}])
     assert ask(world, call, call) == [(Indefinite, "malformed-answer")] * 2

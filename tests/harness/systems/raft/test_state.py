@@ -1,4 +1,4 @@
-"""What a node holds, as the harness hears it: one node, scripted."""
+"""State digests of the bundled node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Installing and starting the node, over a control line that only writes down what it is told."""
+"""Installing and starting the bundled node over a fake control connection."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def changed(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_changed_node_takes_the_place_of_the_images_own(changed: Path) -> None:
+def test_node_source_replaces_the_installed_code(changed: Path) -> None:
     control = FakeControl()
     run(SYSTEM.install([node("n1", control)], {"source": str(changed)}))
     [(command, archive)] = control.commands
@@ -132,7 +132,7 @@ def test_a_changed_node_takes_the_place_of_the_images_own(changed: Path) -> None
         ({"source": str(shipped_source().parent)}, r"did you mean .*node_image\?"),
     ],
 )
-def test_options_that_cannot_work(options: dict[str, Any], sentence: str) -> None:
+def test_invalid_options(options: dict[str, Any], sentence: str) -> None:
     control = FakeControl()
     with pytest.raises(BadInput, match=sentence):
         run(SYSTEM.install([node("n1", control)], options))
@@ -186,12 +186,12 @@ def test_a_clock_that_drifts_does_so_from_the_start() -> None:
     assert "FAKETIME_DONT_FAKE_MONOTONIC" not in command
 
 
-def test_a_node_that_ends_at_once_is_told_with_its_last_words() -> None:
+def test_an_immediate_exit_is_reported_with_its_output() -> None:
     control = FakeControl(Finished(1, "", "starting\nthe configuration is not JSON\n"))
     with pytest.raises(ControlError, match="n3 ended as soon as it was started: starting / the configuration is not"):
         run(SYSTEM.start(node("n3", control)))
 
 
-def test_a_failing_command_is_told_with_the_node() -> None:
+def test_a_failing_command_names_the_node() -> None:
     with pytest.raises(ControlError, match="Could not install the node on n1: tar: no space"):
         run(SYSTEM.install([node("n1", FakeControl(Finished(2, "", "tar: no space\n")))], {}))
