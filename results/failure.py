@@ -1,78 +1,215 @@
-"""A failure: what several findings have in common, whichever runs they are from. Never a seed, a key or a time.
+"""Failure signatures, and the grouping of anomalies by root cause.
 
-Searches group their findings by it, nights know one again by it, and it is what junit.xml names.
+One bug usually trips several checkers. A `Failure` is the signature of one such symptom. It never contains a seed, key
+or time, so it can be compared across runs. A `FailureGroup` holds all symptoms of one bug, and is what users see as
+"one failure".
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from raftstorm.results.cause.seen import SIMULATION, first_words
 from raftstorm.results.cause.stored import stored
-from raftstorm.results.report.values import mapping, mappings, plain
+from raftstorm.results.report.values import listing, mapping, mappings, plain
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):
     system: str
     workload: str
-    """Nothing for what is judged of whole runs."""
+    """Empty for checkers that examine the whole run."""
     checker: str
     kind: str
-    """Of the anomaly: stale-read, ..."""
+    """The kind of anomaly, such as stale-read."""
     rule: str = ""
-    """What was broken, if that is known: one-vote-a-term, ..."""
+    """The id of the violated invariant, if the root cause is known."""
 
     def may_be(self, other: Failure) -> bool:
-        """Whether nothing speaks against it: what was broken may be known of one and not of the other, as of runs that
-        version 0.1.0 has judged."""
-        same = (self.system, self.workload, self.checker, self.kind) == (
-            other.system,
-            other.workload,
-            other.checker,
-            other.kind,
-        )
-        return same and (self.rule == other.rule or not self.rule or not other.rule)
+        """Compare two signatures, treating an unknown root cause as compatible with any other."""
+        same_symptom = msgspec.structs.astuple(self)[:4] == msgspec.structs.astuple(other)[:4]
+        return same_symptom and (self.rule == other.rule or not self.rule or not other.rule)
+
+    @property
+    def group_key(self) -> tuple[str, ...]:
+        """Identifies a bug by its root cause, or else by its kind of anomaly, whichever checker reported it."""
+        return (self.system, self.rule) if self.rule else (self.system, self.workload, self.kind)
 
     def __str__(self) -> str:
-        """stale-read, register; or votes-are-kept (safety), simulation."""
         what = f"{self.rule} ({self.kind})" if self.rule else self.kind
         return f"{what}, {self.workload or self.checker}"
 
 
-def failure(system: str, judge: str, anomaly: Mapping[str, Any], rule: str = "") -> Failure:
-    """`judge`: a checker as verdict.json names it, behind its workload. `anomaly`: as it stands there. `rule`: that of
-    its cause."""
-    workload, _, checker = judge.rpartition(": ")
+class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One symptom in a run, with the text of its clearest anomaly."""
+
+    failure: Failure
+    text: str
+    group: int = 0
+    """Symptoms of the same bug in a run share this number. 0 means that they were stored without grouping."""
+    cause: str = ""
+    """The explanation of the root cause, if it is known. Only the first symptom of a group has it."""
+
+
+@dataclass(frozen=True)
+class FailureGroup:
+    """The symptoms of one bug. The first is the clearest, and names the group."""
+
+    evidence: tuple[ObservedFailure, ...]
+
+    @property
+    def primary(self) -> Failure:
+        return self.evidence[0].failure
+
+    @property
+    def symptoms(self) -> tuple[Failure, ...]:
+        return tuple(observed.failure for observed in self.evidence)
+
+    @property
+    def text(self) -> str:
+        return self.evidence[0].text
+
+    @property
+    def cause(self) -> str:
+        return self.evidence[0].cause
+
+    @property
+    def title(self) -> str:
+        return failure_title(self.primary)
+
+    def matches(self, other: FailureGroup) -> bool:
+        """Return True if two groups, usually from different runs, can be the same bug."""
+        return (
+            self.primary.group_key == other.primary.group_key
+            or self.includes(other.primary)
+            or other.includes(self.primary)
+        )
+
+    def includes(self, symptom: Failure) -> bool:
+        return any(map(symptom.may_be, self.symptoms))
+
+
+def failure_title(signature: Failure) -> str:
+    """Return a short name such as `stale read` or `"votes are kept" violated`."""
+    name = plain(signature.rule or signature.kind, 60).replace("-", " ")
+    return f'"{name}" violated' if signature.rule else name
+
+
+def failure(system: str, checker: str, anomaly: Mapping[str, Any], rule: str = "") -> Failure:
+    """Return the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
+    workload, _, name = checker.rpartition(": ")
     rule = plain(mapping(anomaly.get("details")).get("rule") or rule, 80)
-    if not rule and judge == SIMULATION:
+    if not rule and checker == SIMULATION:
         rule = first_words(plain(anomaly.get("text") or "", 400))
-    return Failure(system, workload, checker, plain(anomaly.get("kind") or "invalid", 80), rule)
+    return Failure(system, workload, name, plain(anomaly.get("kind") or "invalid", 80), rule)
+
+
+def failure_groups(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> list[FailureGroup]:
+    """Group the anomalies of one run by root cause, or by shared operations if the cause is unknown."""
+    explained, unexplained = [], []
+    for observed, operations in _anomalies(run, verdict):
+        if observed.failure.rule:
+            explained.append(FailureGroup((observed,)))
+        else:
+            unexplained.append((observed, operations))
+    # Anomalies in values are easier to understand than anomalies in log indexes, so they name a group.
+    unexplained.sort(key=lambda anomaly: "index" in anomaly[0].failure.checker)
+    components = _connected([operations for _, operations in unexplained])
+    return merge_groups([*explained, *(FailureGroup(tuple(unexplained[i][0] for i in part)) for part in components)])
+
+
+def _connected(counterexamples: Sequence[Sequence[int]]) -> Iterator[list[int]]:
+    """Yield the indexes of counterexamples that overlap, directly or through others.
+
+    Two overlap if one contains the other's last operation, which is the one that went wrong. The earlier operations are
+    only witnesses: one acknowledged write can be the witness for two unrelated bugs.
+    """
+    ending_with = {max(operations): index for index, operations in enumerate(counterexamples) if operations}
+    neighbours = defaultdict(set)
+    for index, operations in enumerate(counterexamples):
+        for other in (ending_with[operation] for operation in operations if operation in ending_with):
+            neighbours[index].add(other)
+            neighbours[other].add(index)
+    visited: set[int] = set()
+    for start in range(len(counterexamples)):
+        if start not in visited:
+            visited.add(start)
+            component = [start]
+            for index in component:
+                component.extend(neighbours[index] - visited)
+                visited |= neighbours[index]
+            yield sorted(component)
+
+
+def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
+    """Merge the groups that describe the same bug, in order of first appearance.
+
+    An unexplained group is dropped if another group has all its symptoms. Groups that merely share a symptom stay
+    separate: stale reads and lost writes both make log indexes go back.
+    """
+    by_key: dict[tuple[str, ...], dict[Failure, ObservedFailure]] = {}
+    for group in groups:
+        evidence = by_key.setdefault(group.primary.group_key, {})
+        for observed in group.evidence:
+            evidence.setdefault(observed.failure, observed)
+    merged = [FailureGroup(tuple(evidence.values())) for evidence in by_key.values()]
+    for group in [group for group in reversed(merged) if not group.primary.rule]:
+        if any(other is not group and all(map(other.includes, group.symptoms)) for other in merged):
+            merged.remove(group)
+    return merged
+
+
+def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
+    """Convert the groups of one run to the list of symptoms that journals store."""
+    return tuple(
+        msgspec.structs.replace(observed, group=number, cause="" if position else observed.cause)
+        for number, group in enumerate(groups, start=1)
+        for position, observed in enumerate(group.evidence)
+    )
+
+
+def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
+    """Undo `flatten_groups`. Symptoms that were stored without a group number are grouped by signature."""
+    groups: dict[object, list[ObservedFailure]] = {}
+    for observed in symptoms:
+        groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
+    return [FailureGroup(tuple(evidence)) for evidence in groups.values()]
 
 
 def failures(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> Iterator[tuple[Failure, str]]:
-    """Those of a stored run, each with the words of its clearest anomaly. From run.json and verdict.json."""
-    for found, texts in texts_by_failure(run, verdict).items():
-        yield found, texts[0]
+    """Yield each symptom of a stored run once, with the text of its clearest anomaly."""
+    for signature, texts in texts_by_failure(run, verdict).items():
+        yield signature, texts[0]
 
 
 def texts_by_failure(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> dict[Failure, list[str]]:
-    """The same, with the words of all its anomalies. What the run's causes are shown by comes first."""
+    """Map each symptom of a stored run to the texts of all its anomalies, clearest first."""
+    texts: dict[Failure, list[str]] = {}
+    for observed, _ in _anomalies(run, verdict):
+        texts.setdefault(observed.failure, []).append(observed.text)
+    return texts
+
+
+def _anomalies(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> Iterator[tuple[ObservedFailure, list[int]]]:
+    """Yield every anomaly with its operations, starting with the clearest example of each cause."""
     system = plain(mapping(run.get("options")).get("system") or "raft", 80)
-    told: dict[Failure, list[str]] = {}
-    clearest = [place for cause in stored(verdict) or () for place in cause.anomalies[:1]]
+    causes = stored(verdict) or ()
+    explanations = {cause.rule: plain(cause.text, 1200) for cause in causes if cause.rule}
     anomalies = dict(enumerate(with_rules(verdict)))
-    for place in dict.fromkeys([*filter(anomalies.__contains__, clearest), *anomalies]):
-        anomaly, rule = anomalies[place]
-        found = failure(system, plain(anomaly.get("checker") or "", 200), anomaly, rule)
-        told.setdefault(found, []).append(plain(anomaly.get("text") or "", 1200))
-    return told
+    clearest = [index for cause in causes for index in cause.anomalies[:1] if index in anomalies]
+    for index in dict.fromkeys([*clearest, *anomalies]):
+        anomaly, rule = anomalies[index]
+        signature = failure(system, plain(anomaly.get("checker") or "", 200), anomaly, rule)
+        observed = ObservedFailure(signature, plain(anomaly.get("text") or "", 1200), cause=explanations.get(rule, ""))
+        yield observed, [operation for operation in listing(anomaly.get("operations")) if isinstance(operation, int)]
 
 
 def with_rules(verdict: Mapping[str, Any]) -> Iterator[tuple[dict[str, Any], str]]:
-    """Each anomaly of a verdict with the rule that its cause names, if it has one."""
-    rules = {place: cause.rule for cause in stored(verdict) or () for place in cause.anomalies}
-    for place, anomaly in enumerate(mappings(verdict.get("anomalies"))):
-        yield anomaly, rules.get(place, "")
+    """Yield each anomaly of a verdict with the invariant that its root cause names, or an empty string."""
+    rules = {index: cause.rule for cause in stored(verdict) or () for index in cause.anomalies}
+    for index, anomaly in enumerate(mappings(verdict.get("anomalies"))):
+        yield anomaly, rules.get(index, "")

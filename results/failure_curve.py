@@ -1,4 +1,4 @@
-"""How likely a run's failure was from each of some moments on: pinpoint.json of its folder, and the same for people."""
+"""The probability of a run's failure over time: read, write and print pinpoint.json."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from raftstorm.results.store import write_atomically
 FILE: Final = "pinpoint.json"
 FORMAT: Final = 1
 BAR: Final = 30
-"""Characters, for a failure that always comes."""
+"""The width of the bar for a probability of 1."""
 
 
 class Point(msgspec.Struct, frozen=True):
-    """From `at_s` on, with other chances, the failure came in `came` of `tries`."""
+    """The failure occurred in `came` of `tries` forks at time `at_s`. The field names are a stored format."""
 
     at_s: float
     came: int
@@ -35,40 +35,37 @@ class Point(msgspec.Struct, frozen=True):
 
 
 class Step(msgspec.Struct, frozen=True):
-    """Something decided between two moments: the failure is more likely from the second one on. The numbers are from
-    tries that only had to confirm it."""
+    """A significant rise in the failure probability between two times, with the counts from the confirming sample."""
 
     before: Point
     after: Point
     chance: float
-    """How likely such a rise, or a larger one, would be if nothing had happened."""
+    """The p-value of the rise."""
     events: tuple[str, ...] = ()
-    """What the run recorded between them, or shortly before."""
+    """The events recorded in the interval, or shortly before it."""
 
 
 class Curve(msgspec.Struct, frozen=True, kw_only=True):
-    """Content of pinpoint.json. Times are run time, in seconds."""
+    """The content of pinpoint.json. Times are seconds since the start of the run."""
 
     failure: str
     showed_s: float
     points: tuple[Point, ...]
-    """In the order of their times."""
     step: Step | None = None
     answer: str
-    """In a sentence or two."""
+    """The conclusion, in one sentence."""
     complete: bool = True
-    """False: somebody ended the search."""
+    """False if the search was interrupted or inconclusive."""
     version: str = ""
     format: int = FORMAT
 
 
 def save_curve(run: Path, curve: Curve) -> None:
-    """Raises StoreError."""
     write_atomically(run / FILE, msgspec.json.format(msgspec.json.encode(curve), indent=1) + b"\n")
 
 
 def read_curve(run: Path) -> Curve | None:
-    """None: nobody has asked for it. Raises StoreError."""
+    """Return the stored curve, or None if `pinpoint` has not been run. Raises StoreError."""
     path = run / FILE
     if not path.exists():
         return None
@@ -80,21 +77,21 @@ def read_curve(run: Path) -> Curve | None:
     except OSError as error:
         raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
-        raise StoreError(f"{path} is not what raftstorm wrote: {error}.") from error
+        raise StoreError(f"{path} is corrupt: {error}.") from error
 
 
 def render_curve(curve: Curve, width: int = 80) -> str:
-    """For a terminal: a row for each moment, and the answer below."""
+    """Render the curve as a bar chart for the terminal, followed by the conclusion."""
     rows = [_row(point, curve.step) for point in curve.points]
-    head = f"{curve.failure}: it showed at {curve.showed_s:.3f} s"
+    head = f"{curve.failure}: detected at {curve.showed_s:.3f} s"
     below = [curve.answer, *_events(curve.step)]
-    told = [textwrap.fill(text, width, subsequent_indent="  " * (text != curve.answer)) for text in below]
-    return "\n".join([head, "", f"{'from':>11}   it comes in", *rows, "", *told])
+    paragraphs = [textwrap.fill(text, width, subsequent_indent="  " * (text != curve.answer)) for text in below]
+    return "\n".join([head, "", f"{'fork at':>11}   failing forks", *rows, "", *paragraphs])
 
 
 def _events(step: Step | None) -> Iterator[str]:
     if step is not None and not step.events:
-        yield "Just then the run recorded no fault, no election and no start of a node: a message or a sync decided it."
+        yield "No fault, election or restart was recorded then, so a message or a disk sync was decisive."
     elif step is not None:
         yield f"What happened: {'; '.join(step.events)}."
 

@@ -15,6 +15,7 @@ from raftstorm.results.report.values import mapping, mappings, number, plain
 THROUGHPUT: Final = "throughput"
 """The only figure that is better the higher it is."""
 RECOVERY: Final = "first write after "
+FAILOVER: Final = "failover"
 _CLIENTS_WORK: Final = ("main", "healing", "final reads")
 """The phases in which they do."""
 
@@ -30,6 +31,13 @@ def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
         },
     }
     return {name: round(value, 4) for name, value in found.items() if value is not None}
+
+
+def figure_label(name: str) -> str:
+    """Return the display name of a metric. The names themselves are stored in journals and cannot change."""
+    if name.startswith(RECOVERY):
+        return f"recovery time after {name.removeprefix(RECOVERY)}"
+    return {FAILOVER: "failover time", "p50 ms": "p50 latency", "p99 ms": "p99 latency"}.get(name, name)
 
 
 def _throughput(verdict: Mapping[str, Any]) -> float | None:

@@ -1,4 +1,4 @@
-"""Lengths of time, as people write them: 90s, 30m, 6h, 1h30m, 90d."""
+"""Parse and format durations such as 90s, 30m, 1h30m and 90d."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ _DURATION: Final = re.compile("".join(rf"(?:(?P<{unit}>{_PART}){unit})?" for uni
 
 
 def parse_duration(text: str) -> float:
-    """Raises ValueError with the end of a sentence."""
+    """Return the duration in seconds. Raises ValueError."""
     match = _DURATION.fullmatch(text.replace(" ", ""))
     total = sum(float(part) * UNITS[unit] for unit, part in match.groupdict().items() if part) if match else 0.0
     if not total:
-        raise ValueError(f"{text!r} is no length of time: write 90s, 30m, 6h, 1h30m or 90d")
+        raise ValueError(f"{text!r} is not a duration such as 90s, 30m, 6h, 1h30m or 90d")
     return total
 
 
 def format_duration(length_s: float) -> str:
-    """ "1h30m", "45s": the two largest units are enough."""
+    """Format a duration with its two largest units, as in "1h30m"."""
     left, parts = round(length_s), []
     for unit, size in UNITS.items():
         count, left = divmod(left, size)

@@ -1,54 +1,62 @@
-"""The display of a search while it goes on."""
+"""The progress display, time budget and Ctrl-C handling of a batch."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from math import inf, isfinite
+from typing import Final
 
 from rich.console import Group, RenderableType
-from rich.table import Table
 from rich.text import Text
 
-from raftstorm.harness.exploring.explorer import SearchTotals
-from raftstorm.harness.run.progress import Progress
+from raftstorm.harness.batch.durations import format_duration
+from raftstorm.harness.run.interrupts import interruptible
+from raftstorm.harness.run.progress import Progress, display
+
+LINE_EVERY_S: Final = 5.0
 
 
 @dataclass
-class SearchProgress(Progress):
-    tally: SearchTotals = field(default_factory=SearchTotals)
-    runs_before: int = 0
-    """Those of earlier sessions, which say nothing about the speed of this one."""
+class BatchProgress(Progress):
+    """The state of a running batch. With the defaults it shows nothing and never stops."""
 
-    def runs_a_second(self) -> float:
-        return (self.tally.runs - self.runs_before) / self.elapsed_s if self.elapsed_s else 0.0
+    budget_s: float = inf
+    status: Callable[[], Sequence[str]] = tuple
+    """Returns the short facts that are displayed after the phase."""
+    interrupted: Callable[[], bool] = lambda: False
+    refresh: Callable[[], object] = lambda: None
+    echo: Callable[[str], object] = lambda text: None
+
+    def time_left_s(self) -> float:
+        return self.budget_s - self.now_s()
+
+    def should_stop(self) -> bool:
+        return self.interrupted() or self.time_left_s() <= 0
 
     def line(self) -> str:
-        remaining = "" if self.remaining_s is None else f", {self.remaining_s:.0f} s to go"
-        return f"{self.phase} {self.elapsed_s:.0f} s{remaining} | " + " | ".join(self._facts().values())
+        return " | ".join([f"{self.phase} {self._times()}", *self.status()])
 
     def view(self) -> RenderableType:
-        remaining = "" if self.remaining_s is None else f"   {self.remaining_s:.0f} s to go"
-        facts = Table.grid(padding=(0, 2))
-        for name, value in self._facts().items():
-            facts.add_row(name, Text(value))
-        return Group(Text.assemble((self.phase, "bold"), f"   {self.elapsed_s:.0f} s{remaining}"), facts)
+        return Group(Text.assemble((self.phase, "bold"), f"   {self._times()}"), *map(Text, self.status()))
 
-    def _facts(self) -> dict[str, str]:
-        tally = self.tally
-        unknown = f" ({tally.unknown} unknown)" if tally.unknown else ""
-        return {
-            "runs": f"{tally.runs} runs{unknown}, {self.runs_a_second():.2f}/s",
-            "time": virtual_words(tally.virtual_s),
-            "states": f"{tally.states} states",
-            "faults": fault_words(tally),
-            "findings": f"{len(tally.findings)} findings",
-        }
+    def _times(self) -> str:
+        left = f", {format_duration(max(0, self.time_left_s()))} left" if isfinite(self.budget_s) else ""
+        return format_duration(self.now_s()) + left
 
 
-def virtual_words(seconds: float) -> str:
-    return f"{seconds / 3600:.2f} virtual hours"
-
-
-def fault_words(tally: SearchTotals) -> str:
-    """Faults that took effect."""
-    listed = ", ".join(f"{kind} {number}" for kind, number in sorted(tally.faults.items()))
-    return f"{tally.faults.total()} faults" + (f" ({listed})" if listed else "")
+@contextmanager
+def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 0.0) -> Iterator[BatchProgress]:
+    """Display a batch on stderr and catch the first Ctrl-C. `used_s` is the time spent before it was resumed."""
+    started_s = time.monotonic() - used_s
+    progress = BatchProgress(
+        phase=phase,
+        now_s=lambda: time.monotonic() - started_s,
+        budget_s=inf if budget_s is None else budget_s,
+        line_every_s=LINE_EVERY_S,
+    )
+    with display(progress) as output, interruptible(output.say) as interrupted:
+        progress.refresh, progress.echo, progress.interrupted = output.refresh, output.say, interrupted
+        yield progress

@@ -1,8 +1,8 @@
-"""`raftstorm`, as a process of its own that does not outlive whoever started it.
+"""Run a raftstorm command as a child process that exits when its parent does.
 
     python -m raftstorm.harness.cli.child_process run --seed 7 ...
 
-A run that nobody waits for any more ends as by Ctrl-C: its cluster is taken down, and what it began is not judged.
+An orphaned run is aborted as if by Ctrl-C: its cluster is removed and its history is not checked.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ import threading
 import time
 from typing import Final
 
-LOOK_S: Final = 0.25
+POLL_INTERVAL_S: Final = 0.25
 
 
-def _end_with(parent: int) -> None:
+def _exit_with(parent: int) -> None:
     while os.getppid() == parent:
-        time.sleep(LOOK_S)
-    for _ in range(2):  # the first would still let it heal and judge
+        time.sleep(POLL_INTERVAL_S)
+    for _ in range(2):  # after only one signal, the run would still heal and check
         os.kill(os.getpid(), signal.SIGINT)
-        time.sleep(LOOK_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 if __name__ == "__main__":
-    threading.Thread(target=_end_with, args=(os.getppid(),), daemon=True).start()
+    threading.Thread(target=_exit_with, args=(os.getppid(),), daemon=True).start()
     from raftstorm.harness.cli import main
 
     main(sys.argv[1:])

@@ -1,10 +1,10 @@
-"""`raftstorm explore`: seed after seed in the simulator, until something is found."""
+"""The `raftstorm explore` command."""
 
 from __future__ import annotations
 
 import secrets
-import time
-from collections.abc import Mapping
+import shlex
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import version
@@ -16,62 +16,40 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
-from raftstorm.harness.batch.progress import SearchProgress, fault_words, virtual_words
-from raftstorm.harness.batch.runner import Pool, interruptible
+from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.local_executors import local_executor
+from raftstorm.harness.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.batch.runner import Executor
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
+from raftstorm.harness.cli.batch_options import connect_workers, jobs_option, require_positive, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, search_options
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.explorer import Explorer, SearchTotals
 from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
-from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, run_command
-from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, store_simulation, trial_runner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.run.progress import Display, display
 from raftstorm.results.errors import StoreError
-from raftstorm.results.store import create
+from raftstorm.results.failure import merge_groups
+from raftstorm.results.nightly.journal_entry import plural
+from raftstorm.results.replay_command import replay_command
 
 DEFAULT_MINUTES: Final = 10.0
 
 
-@dataclass(frozen=True)
-class Limits:
-    """None: none."""
-
-    minutes: float | None
-    runs: int | None
-    jobs: int | None
-    keep_going: bool
-
-    def __post_init__(self) -> None:
-        for name, value in (("minutes", self.minutes), ("runs", self.runs), ("jobs", self.jobs)):
-            if value is not None and not value > 0:
-                raise BadInput(f"--{name} takes more than 0, not {value:g}.")
-
-    @property
-    def seconds(self) -> float | None:
-        if self.minutes is None and self.runs is None:
-            return DEFAULT_MINUTES * 60
-        return None if self.minutes is None else self.minutes * 60
-
-
 @click.command()
-@click.option("--minutes", type=float, help="How long.  [default: 10, where --runs is not given]")
-@click.option("--runs", type=int, help="How many.")
-@click.option("--jobs", type=int, help="Processes that simulate.  [default: one for each processor]")
-@click.option("--seed", type=int, help="The first seed.  [default: a fresh one]")
-@click.option(
-    "--learn/--blind",
-    "learns",
-    default=None,
-    help="Accepted, without effect: every search takes seed after seed.",
-)
-@click.option("--keep-going", is_flag=True, help="Do not stop at the first finding.")
-@click.option("--name", help="The name of the search.  [default: the time and the seed]")
-@click.option("--resume", type=click.Path(path_type=Path), help="Go on with the search in this folder.")
+@click.option("--minutes", type=float, help="Time limit.  [default: 10, unless --runs is given]")
+@click.option("--runs", type=int, help="Maximum number of runs.")
+@jobs_option
+@workers_option
+@click.option("--seed", type=int, help="First seed.  [default: random]")
+@click.option("--learn/--blind", "learns", default=None, help="Accepted for compatibility; has no effect.")
+@click.option("--keep-going", is_flag=True, help="Continue after the first failure.")
+@click.option("--name", help="Name of the search.  [default: the time and the seed]")
+@click.option("--resume", type=click.Path(path_type=Path), help="Resume the search in this directory.")
 @search_options
 @json_option
 @debug_option
@@ -79,6 +57,7 @@ def explore(
     minutes: float | None,
     runs: int | None,
     jobs: int | None,
+    workers: str | None,
     seed: int | None,
     learns: bool | None,
     keep_going: bool,
@@ -88,184 +67,177 @@ def explore(
     debug: bool,
     **options: Any,
 ) -> None:
-    """Search for a run that fails: thousands of them, each with another seed, in virtual time.
+    """Search for failures by simulating thousands of seeds.
 
-    A finding is kept as a run folder in the search's own (results/explore/NAME/runs), with the command that makes it
-    again. A search that was stopped goes on with --resume.
+    Failing runs are stored in results/explore/NAME/runs. Use --resume to continue an interrupted search.
 
-    \b
-    Exit codes: 0 nothing was found, 1 something was, 2 raftstorm itself made a mistake in some run, 3 could not run,
-    130 nothing was found before somebody interrupted it.
+    Exit codes: 0 no failure, 1 a failure was found, 2 inconclusive (most runs were unknown, or a harness error
+    occurred), 3 could not run, 130 interrupted before anything failed.
     """
-    limits = Limits(minutes, runs, jobs, keep_going)
+    require_positive(minutes=minutes, runs=runs, jobs=jobs)
     given = {name.replace("_", "-"): value for name, value in options.items() if value is not None}
+    if workers is not None:
+        _reject({"jobs": jobs}, "--workers, which uses every worker thread")
     if resume is not None:
-        _refuse(given | {"seed": seed, "name": name, "learn" if learns else "blind": learns})
-        book = open_search(resume)
-        experiment = _experiment(book.search.options)
-    else:
-        if learns:
-            echo("--learn has no effect: every search takes seed after seed.", err=True)
-        experiment = _experiment(given)
-        book = _new_book(given, seed, name)
+        _reject(
+            given | {"seed": seed, "name": name, "learn" if learns else "blind": learns},
+            "--resume, which keeps the original options",
+        )
+    if learns:
+        echo("--learn has no effect: searches always use consecutive seeds.", err=True)
+    store = None if resume is None else open_search(resume)
+    experiment = _build_experiment(given if store is None else store.settings.options)
+    cluster = connect_workers(workers)
+    store = store or _create_store(given, seed, name)
+    budget_s = None if minutes is None and runs is not None else 60 * (minutes or DEFAULT_MINUTES)
+    session = Session(experiment, store, Explorer(experiment, store, keep_going=keep_going))
     with node_loader.use_node_source(experiment):
-        tally, made, session = _explore(experiment, book, limits)
-    told = _object(book, tally, made, session)
-    echo(_summary(book, tally, made, session), err=as_json)
+        session.run(cluster.simulation_executor() if cluster else local_executor(jobs), budget_s, runs)
+    echo("\n".join(session.summary()), err=as_json)
     if as_json:
-        echo_json(told)
-    verdict = Verdict(told["verdict"])
-    if session.unkept and verdict is not Verdict.INVALID:
-        raise CannotRun(session.unkept)
-    cut_short = session.interrupted is not None and verdict is Verdict.VALID
-    raise click.exceptions.Exit(EXIT_INTERRUPTED if cut_short else EXIT_CODES[verdict])
+        echo_json(session.to_json())
+    if session.verdict is not Verdict.INVALID:
+        if session.explorer.journal_error:
+            raise CannotRun(session.explorer.journal_error)
+        if session.interrupted:
+            raise click.exceptions.Exit(EXIT_INTERRUPTED)
+    raise click.exceptions.Exit(EXIT_CODES[session.verdict])
 
 
-def _refuse(given: Mapping[str, Any]) -> None:
-    for name, value in given.items():
+def _reject(options: Mapping[str, Any], conflict: str) -> None:
+    for name, value in options.items():
         if value is not None:
-            raise BadInput(f"--resume goes on with a search as it was begun: leave --{name} out.")
+            raise BadInput(f"--{name} cannot be combined with {conflict}.")
 
 
-def _new_book(given: Mapping[str, Any], seed: int | None, name: str | None) -> SearchStore:
+def _create_store(options: Mapping[str, Any], seed: int | None, name: str | None) -> SearchStore:
     first_seed = secrets.randbelow(MAX_SEED) if seed is None else seed
     folder = ROOT / (name or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{first_seed}")
-    search = SearchSettings(options=dict(given), first_seed=first_seed, version=version("raftstorm"))
-    return create_search(folder, search)
+    return create_search(
+        folder, SearchSettings(options=dict(options), first_seed=first_seed, version=version("raftstorm"))
+    )
 
 
-def _experiment(options: Mapping[str, Any]) -> Experiment:
-    """Raises BadInput, also for a bug that there is not, and a node that cannot be simulated."""
+def _build_experiment(options: Mapping[str, Any]) -> Experiment:
     experiment = build_experiment(DEFAULTS, options)
     plugins.load("system", experiment.system).check(experiment.system_options)
     node_loader.check(experiment)
     return experiment
 
 
-@dataclass(frozen=True)
+@dataclass
 class Session:
-    """What this search took, without those that it goes on with. `interrupted`: how much of what was asked for was
-    done, where somebody ended it early."""
+    """One invocation of the command. Its reports also cover earlier sessions of the same search."""
 
-    seconds: float
-    interrupted: dict[str, float | None] | None
-    unkept: str
-    """Why it could not go on: what it came to could not be written."""
+    experiment: Experiment
+    store: SearchStore
+    explorer: Explorer
+    seconds: float = 0.0
+    interrupted: dict[str, float | None] | None = None
+    """How far the session got, if the user stopped it early."""
+
+    @property
+    def verdict(self) -> Verdict:
+        return self.explorer.totals.verdict
+
+    def run(self, executor: Executor, budget_s: float | None, max_runs: int | None) -> None:
+        explorer = self.explorer
+        with show_progress("exploring", budget_s) as progress, executor:
+            progress.echo(f"search with first seed {self.store.settings.first_seed}, in {self.store.folder}")
+            progress.status = lambda: [
+                f"{explorer.session_runs / max(progress.now_s(), 1):.2f} runs/s",
+                *_statistics(explorer.totals),
+            ]
+            for trial, outcome in explorer.explore(trial_runner(executor), progress, max_runs):
+                self._store_failure(trial, outcome, progress)
+            self.seconds = round(progress.now_s(), 3)
+            if progress.interrupted() and progress.time_left_s() > 0 and explorer.session_runs != max_runs:
+                self.interrupted = {
+                    "seconds": self.seconds,
+                    "of_seconds": budget_s,
+                    "runs": explorer.session_runs,
+                    "of_runs": max_runs,
+                }
+
+    def _store_failure(self, trial: Trial, outcome: Outcome, progress: BatchProgress) -> None:
+        progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
+        try:
+            if store_simulation(create_plan(trial.experiment), self.store.run_path(outcome)) != outcome.digest:
+                progress.echo(
+                    f"warning: seed {outcome.seed} behaved differently when repeated; it is not deterministic"
+                )
+        except StoreError as error:
+            progress.echo(f"  not stored: {error}")
+
+    def _stored_path(self, outcome: Outcome) -> Path | None:
+        path = self.store.run_path(outcome)
+        return path if (path / "verdict.json").exists() else None
+
+    def _run_command(self, outcome: Outcome) -> str:
+        return run_command(msgspec.structs.replace(self.experiment, seed=outcome.seed, fork=outcome.fork))
+
+    def summary(self) -> Iterator[str]:
+        totals = self.explorer.totals
+        conclusive = plural(totals.runs - totals.unknown, "conclusive run")
+        if self.verdict is Verdict.VALID:
+            yield f"VALID: no failures in {conclusive}"
+        elif self.verdict is Verdict.UNKNOWN:
+            yield f"UNKNOWN: {totals.inconclusive_reason}"
+            if totals.reasons and not self.experiment.swarm and (workloads := len(self.experiment.workload)) > 1:
+                yield f"hint: {workloads} workloads share each run; select fewer with --workload, or raise --rate"
+        else:
+            groups = merge_groups(group for outcome in totals.failures for group in outcome.groups)
+            yield f"INVALID: {plural(len(groups), 'failure')}"
+            for group in groups:
+                outcomes = [outcome for outcome in totals.failures if any(map(group.matches, outcome.groups))]
+                path = next(filter(None, map(self._stored_path, outcomes)), None)
+                yield f"  {group.title}, in {len(outcomes)} of {conclusive}: {group.text}"
+                yield f"    {replay_command(path) if path else self._run_command(outcomes[0])}"
+            if totals.errors:
+                yield f"warning: {totals.inconclusive_reason}"
+        yield f"{', '.join(_statistics(totals))}, {self.seconds:.0f} s"
+        if self.explorer.journal_error:
+            yield f"stopped early: {self.explorer.journal_error}"
+        if done := self.interrupted:
+            units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
+            yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
+        yield f"resume: raftstorm explore --resume {shlex.quote(str(self.store.folder))}"
+
+    def to_json(self) -> dict[str, Any]:
+        totals = self.explorer.totals
+        return {
+            "verdict": self.verdict.value,
+            "reason": totals.inconclusive_reason if self.verdict is Verdict.UNKNOWN else None,
+            "search": str(self.store.folder),
+            "seed": self.store.settings.first_seed,
+            "runs": totals.runs,
+            "unknown": totals.unknown,
+            "virtual_s": round(totals.virtual_s, 3),
+            "cpu_s": round(totals.cpu_s, 3),
+            "seconds": self.seconds,
+            "interrupted": self.interrupted,
+            "states": len(totals.states),
+            "faults": dict(sorted(totals.faults.items())),
+            "findings": [
+                {
+                    "seed": outcome.seed,
+                    "fork": outcome.fork,
+                    "digest": outcome.digest,
+                    "anomalies": msgspec.to_builtins(outcome.findings),
+                    "run": str(path) if (path := self._stored_path(outcome)) else None,
+                    "command": self._run_command(outcome),
+                }
+                for outcome in totals.failures
+            ],
+            "troubles": [{"seed": outcome.seed, "trouble": outcome.error} for outcome in totals.errors],
+        }
 
 
-Made = list[tuple[Path | None, str, Outcome]]
-"""Findings: the run folder (None: there was no room for one), the command that makes it again, what was found."""
-
-
-def _explore(experiment: Experiment, book: SearchStore, limits: Limits) -> tuple[SearchTotals, Made, Session]:
-    began = time.monotonic()
-    progress = SearchProgress(now_s=lambda: time.monotonic() - began)
-    made: Made = []
-    with display(progress) as shown, interruptible(shown.say) as stopping:
-        shown.say(f"search {book.folder.name}, first seed {book.search.first_seed}, in {book.folder}")
-        explorer = Explorer(
-            experiment,
-            book,
-            ends=lambda begun: stopping() or _is_over(limits, begun, progress.now_s()),
-            keep_going=limits.keep_going,
-        )
-        progress.tally, progress.runs_before = explorer.tally, explorer.tally.runs
-        progress.begin("exploring", limits.seconds)
-        with Pool(limits.jobs) as pool:
-            for found, outcome in explorer.explore(pool, shown.refresh):
-                made.append(_keep(found, outcome, book, shown))
-        seconds, runs = progress.now_s(), explorer.tally.runs - progress.runs_before
-        early = stopping() and not _is_over(limits, runs, seconds)
-    done = {"seconds": round(seconds, 3), "of_seconds": limits.seconds, "runs": runs, "of_runs": limits.runs}
-    return explorer.tally, made, Session(seconds, done if early else None, explorer.unkept)
-
-
-def _is_over(limits: Limits, begun: int, now_s: float) -> bool:
-    return (limits.runs is not None and begun >= limits.runs) or (
-        limits.seconds is not None and now_s >= limits.seconds
-    )
-
-
-def _keep(
-    experiment: Experiment, outcome: Outcome, book: SearchStore, shown: Display
-) -> tuple[Path | None, str, Outcome]:
-    """Makes it again, with all that a run folder holds."""
-    command = run_command(experiment)
-    try:
-        path: Path | None = _made_again(experiment, outcome, book, command, shown)
-        where = str(path)
-    except StoreError as error:
-        path, where = None, f"not kept: {error}"
-    shown.say(f"found, seed {outcome.seed}: {words(outcome)}\n  {where}\n  {command}")
-    return path, command, outcome
-
-
-def _made_again(experiment: Experiment, outcome: Outcome, book: SearchStore, command: str, shown: Display) -> Path:
-    from raftstorm.harness.simulation.record import record
-
-    folder = create(book.runs, f"trial-{outcome.number}-seed-{outcome.seed}")
-    again = record(create_plan(experiment), folder, command=command)
-    if again.digest != outcome.digest:
-        shown.say(f"seed {outcome.seed} came out otherwise the second time: it should not, please report it")
-    check_run(folder)
-    return folder.path
-
-
-def words(outcome: Outcome) -> str:
-    first = outcome.findings[0]
-    more = len(outcome.findings) - 1
-    return f"{first.checker}: {first.kind}: {first.text.splitlines()[0]}" + (f" (and {more} more)" if more else "")
-
-
-def _summary(book: SearchStore, tally: SearchTotals, made: Made, session: Session) -> str:
-    lines = [
-        f"{tally.runs} runs ({tally.unknown} unknown), {virtual_words(tally.virtual_s)}, {session.seconds:.0f} s: "
-        f"{tally.states} distinct states, {fault_words(tally)}",
-        f"{len(tally.findings)} findings" if tally.findings else "nothing was found",
-        *([f"ended early: {session.unkept}"] if session.unkept else []),
-        *([f"interrupted: {_done_words(session.interrupted)}"] if session.interrupted else []),
+def _statistics(totals: SearchTotals) -> list[str]:
+    kinds = ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items()))
+    return [
+        f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)",
+        f"{totals.virtual_s / 3600:.2f} virtual hours",
+        plural(len(totals.states), "distinct state"),
+        plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
     ]
-    for path, command, outcome in made:
-        lines += [f"  seed {outcome.seed}: {words(outcome)}", f"    {path or 'not kept'}", f"    {command}"]
-    lines += [
-        f"  a mistake of raftstorm's own, seed {outcome.seed}: {(outcome.trouble or '').splitlines()[-1]}"
-        for outcome in tally.troubles
-    ]
-    return "\n".join([*lines, f"go on: raftstorm explore --resume {book.folder}"])
-
-
-def _done_words(done: Mapping[str, float | None]) -> str:
-    """ "12 s of 600 s, 40 of 100 runs" """
-    runs = f"{done['runs']:g} of {done['of_runs']:g} runs" if done["of_runs"] is not None else ""
-    seconds = f"{done['seconds']:.0f} s of {done['of_seconds']:g} s" if done["of_seconds"] is not None else ""
-    return " and ".join(filter(None, (seconds, runs)))
-
-
-def _object(book: SearchStore, tally: SearchTotals, made: Made, session: Session) -> dict[str, Any]:
-    kept = {outcome.number: (None if path is None else str(path), command) for path, command, outcome in made}
-    verdict = Verdict.INVALID if tally.findings else Verdict.UNKNOWN if tally.troubles else Verdict.VALID
-    return {
-        "verdict": verdict.value,
-        "search": str(book.folder),
-        "seed": book.search.first_seed,
-        "runs": tally.runs,
-        "unknown": tally.unknown,
-        "virtual_s": round(tally.virtual_s, 3),
-        "cpu_s": round(tally.cpu_s, 3),
-        "seconds": round(session.seconds, 3),
-        "interrupted": session.interrupted,
-        "states": tally.states,
-        "faults": dict(sorted(tally.faults.items())),
-        "findings": [
-            {
-                "seed": outcome.seed,
-                "fork": outcome.fork,
-                "digest": outcome.digest,
-                "anomalies": msgspec.to_builtins(outcome.findings),
-                "run": kept.get(outcome.number, (None, None))[0],
-                "command": kept.get(outcome.number, (None, None))[1],
-            }
-            for outcome in tally.findings
-        ],
-        "troubles": [{"seed": outcome.seed, "trouble": outcome.trouble} for outcome in tally.troubles],
-    }

@@ -1,56 +1,54 @@
-"""`raftstorm nightly`: many runs by a plan, and what to know about them in the morning."""
+"""The `raftstorm nightly` command."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch import durations
+from raftstorm.harness.batch.durations import parse_duration
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
+from raftstorm.harness.cli.batch_options import connect_workers, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_config
+from raftstorm.harness.nightly.git_checkout import source_directory
 from raftstorm.harness.nightly.notify import notify
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, parse_shard, plan_runs
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
-from raftstorm.harness.nightly.runners import CrewsHere
 from raftstorm.harness.nightly.session import run_session
-from raftstorm.harness.nightly.show import counts
 from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
-from raftstorm.harness.nightly.verdict import silent_cells, verdict_of, why_not_green
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.errors import StoreError
-from raftstorm.results.nightly.outputs import SOURCES
-from raftstorm.results.nightly.outputs import write_outputs as morning_text
+from raftstorm.results.nightly.comparison import nightly_verdict
+from raftstorm.results.nightly.journal_entry import format_counts
+from raftstorm.results.nightly.outputs import write_outputs
+from raftstorm.results.nightly.reader import NightlyResult, read_result
 
 if TYPE_CHECKING:
     from raftstorm.harness.batch.dask.executor import DaskCluster
 
 
 @click.command()
-@click.argument("night", metavar="NIGHT.toml")
-@click.option("--resume", is_flag=True, help="Go on with the last night of this file, which was cut short.")
-@click.option("--shard", default="1/1", help="Make one part of several, such as 2/4.  [default: all]")
-@click.option("--budget", help="How long it may take, such as 30m.  [default: what the file says]")
-@click.option("--seed", type=int, help="Decides the fresh seeds; shards share it.  [default: a fresh one]")
+@click.argument("night", metavar="CONFIG.toml")
+@click.option("--resume", is_flag=True, help="Resume the most recent nightly run of this configuration.")
+@click.option("--shard", default="1/1", help="Run one part of the matrix, such as 2/4.  [default: all of it]")
+@click.option("--budget", help="Time limit, such as 30m.  [default: from the configuration]")
 @click.option(
-    "--workers",
-    metavar="tcp://HOST:8786",
-    help="Make the runs on a Dask cluster: the address of its scheduler.  [default: on this machine]",
+    "--seed",
+    type=int,
+    help="Base for the seeds that change every night; use the same for all shards.  [default: random]",
 )
+@workers_option
 @click.option(
-    "--results",
-    type=click.Path(path_type=Path),
-    default=ROOT,
-    show_default=True,
-    help="The folder that holds the folders of nights.",
+    "--results", type=click.Path(path_type=Path), default=ROOT, show_default=True, help="Directory for nightly results."
 )
 @json_option
 @debug_option
@@ -65,102 +63,98 @@ def nightly(
     as_json: bool,
     debug: bool,
 ) -> None:
-    """Make the runs that a night file asks for, as many as there is time for.
+    """Run a test matrix within a time budget and compare it with earlier results.
 
-    A line for each run that has ended is kept at once, so that a night that was cut short, by whatever, goes on with
-    --resume.
+    Each finished run is journaled immediately, so --resume can continue after any interruption.
 
-    \b
-    Exit codes: 0 valid, 1 a failure that was not expected, 2 the night says too little (a cell had no run, or the
-    canary was not found), 3 could not run, 130 nothing had failed before somebody interrupted it.
+    Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (a cell was not checked or the canary was not found),
+    3 could not run, 130 interrupted before anything failed.
     """
     part = parse_shard(shard)
     if resume and seed is not None:
-        raise BadInput("--resume goes on with a night as it was begun: leave --seed out.")
-    budget_s = None if budget is None else _seconds(budget)
-    cluster = None if workers is None else click.get_current_context().with_resource(_connected(workers))
-    if resume:
-        book, file = _resumed(results, night, part, cluster)
-    else:
-        book, file = _begun(results, night, part, budget_s, seed, cluster)
-    budget_s = file.settings.budget_s if budget_s is None else budget_s
-    planned = plan_runs(file.cells, book.plan.seed, book.plan.shard, book.runs)
-    with book:
-        try:
-            interrupted = run_session(book, planned, budget_s, file.settings.keep, cluster or CrewsHere())
-        except CannotRun:
-            echo(f"{counts(book.ended)}; the night goes on with --resume", err=True)
-            raise
-        remove_unfinished(book.folder, book.ended)
-        every = result_folders(results, night)
-        remove_expired(every, file.settings.keep)
-        summary = "\n".join([_told(book, every, file), *silent_cells(planned, book.ended)])
-    echo(summary, err=as_json)
-    verdict = verdict_of(planned, book.ended, file.settings.expected)
-    if as_json:
-        echo_json(_object(book, planned, verdict, interrupted))
-    if file.settings.notify is not None and (why := notify(file.settings.notify, summary)):
-        echo(why, err=True)
-    cut_short = interrupted and verdict is not Verdict.INVALID
-    raise click.exceptions.Exit(EXIT_INTERRUPTED if cut_short else EXIT_CODES[verdict])
-
-
-def _connected(workers: str) -> AbstractContextManager[DaskCluster]:
-    from raftstorm.harness.batch.dask.executor import connect  # an extra, which most nights do without
-
-    return connect(workers)
-
-
-def _begun(
-    results: Path, night: str, part: Shard, budget_s: float | None, seed: int | None, cluster: DaskCluster | None
-) -> tuple[NightlyStore, NightlyConfig]:
-    file = read_config(night)
+        raise BadInput("--seed cannot be combined with --resume, which keeps the original seed.")
+    budget_s = _parse_budget(budget)
+    cluster = connect_workers(workers)
+    store, config = (
+        _resume(results, night, part, cluster) if resume else _start(results, night, part, budget_s, seed, cluster)
+    )
+    settings = config.settings
+    planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:
-        check_budget(file.cells, budget_s)
+        interrupted = run_session(store, planned, budget_s or settings.budget_s, settings, cluster)
+    except CannotRun:
+        echo(f"{format_counts(store.entries)}; continue with --resume", err=True)
+        raise
+    result, summary = _finish(store, config, planned)
+    echo(summary, err=as_json)
+    verdict = nightly_verdict(result, settings.expected)
+    if as_json:
+        echo_json({"verdict": verdict.value, **_json(store, result, planned), "interrupted": interrupted})
+    if settings.notify is not None and (warning := notify(settings.notify, summary)):
+        echo(warning, err=True)
+    raise click.exceptions.Exit(
+        EXIT_INTERRUPTED if interrupted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
+    )
+
+
+def _start(
+    results: Path, path: str, shard: Shard, budget_s: float | None, seed: int | None, cluster: DaskCluster | None
+) -> tuple[NightlyStore, NightlyConfig]:
+    config = read_config(path)
+    try:
+        check_budget(config.cells, budget_s)
     except BadInput as error:
         raise BadInput(f"--budget: {error}.") from error
-    if cluster is not None:
-        cluster.check(file.cells)
-    return create_store(results, night, file.text, seed, part), file
+    _check_workers(config, cluster)
+    return click.get_current_context().with_resource(create_store(results, path, config.text, seed, shard)), config
 
 
-def _resumed(results: Path, night: str, part: Shard, cluster: DaskCluster | None) -> tuple[NightlyStore, NightlyConfig]:
-    """With the file as it was when the night began."""
-    book = resume_store(results, night, part)
-    file = read_config(str(book.folder / CONFIG_FILE), Path(book.plan.folder))
-    if cluster is not None:
-        cluster.check(file.cells)
+def _resume(results: Path, path: str, shard: Shard, cluster: DaskCluster | None) -> tuple[NightlyStore, NightlyConfig]:
+    store = click.get_current_context().with_resource(resume_store(results, path, shard))
+    config = read_config(str(store.folder / CONFIG_FILE), Path(store.manifest.folder))
+    _check_workers(config, cluster)
     with suppress(BadInput):
-        if read_toml("The night file", night).text != file.text:
-            echo(f"{night} has changed since: the night goes on as it began", err=True)
-    return book, file
+        if read_toml("The nightly configuration", path).text != config.text:
+            echo(f"{path} has changed; resuming with the original configuration", err=True)
+    return store, config
 
 
-def _seconds(budget: str) -> float:
+def _check_workers(config: NightlyConfig, cluster: DaskCluster | None) -> None:
+    if cluster is not None:
+        for cell in config.cells:
+            cluster.check_backend(cell.experiment.cluster, f"Cell {cell.name}")
+
+
+def _parse_budget(budget: str | None) -> float | None:
     try:
-        return durations.parse_duration(budget)
+        return None if budget is None else parse_duration(budget)
     except ValueError as error:
         raise BadInput(f"--budget: {error}.") from error
 
 
-def _told(book: NightlyStore, nights: Sequence[Path], file: NightlyConfig) -> str:
-    """The morning text. What cannot be written does not change what the night has found."""
-    own = {Path(source) for cell in file.cells if (source := cell.experiment.node_source) is not None}
+def _finish(store: NightlyStore, config: NightlyConfig, planned: Sequence[PlannedRun]) -> tuple[NightlyResult, str]:
+    """Clean up and write the outputs. Returns the result and its summary, even if the outputs cannot be written."""
+    folders = result_folders(store.folder.parent, store.manifest.file)
+    remove_unfinished(store.folder, store.entries)
+    remove_expired(folders, config.settings.keep)
+    result = replace(
+        read_result(store.folder),
+        planned_cells=tuple(dict.fromkeys(run.cell for run in planned if not run.canary)),
+        canary_planned=any(run.canary for run in planned),
+    )
+    sources = {source for cell in config.cells if (source := source_directory(cell.experiment))}
     try:
-        return morning_text(book.folder, nights, file.settings.expected, [*SOURCES, *sorted(own)])
+        return result, write_outputs(result, folders, config.settings.expected, [*sorted(sources), Path()])
     except StoreError as error:
-        return f"{counts(book.ended)}\n{error}"
+        return result, f"{format_counts(store.entries)}\n{error}"
 
 
-def _object(book: NightlyStore, planned: Sequence[PlannedRun], verdict: Verdict, interrupted: bool) -> dict[str, Any]:
-    own = [one for one in book.ended if not one.canary]
+def _json(store: NightlyStore, result: NightlyResult, planned: Sequence[PlannedRun]) -> dict[str, Any]:
     return {
-        "verdict": verdict.value,
-        "night": str(book.folder),
-        "seed": book.plan.seed,
-        "runs": len(own),
+        "night": str(store.folder),
+        "seed": store.manifest.seed,
+        "runs": len(result.runs),
         "runs_asked": sum(not run.canary for run in planned),
-        "came": Counter(one.came.value for one in own),
-        "missing": [*why_not_green(planned, book.ended)],
-        "interrupted": interrupted,
+        "came": Counter(run.outcome.value for run in result.runs),
+        "missing": result.coverage_gaps(),
     }

@@ -1,26 +1,25 @@
-"""`raftstorm pinpoint`: when a simulated run's failure became inevitable."""
+"""The `raftstorm pinpoint` command."""
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import click
 import msgspec
 
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.batch.runner import interruptible
-from raftstorm.harness.cli.options import debug_option, json_option, results_option
+from raftstorm.harness.batch.local_executors import ProcessExecutor
+from raftstorm.harness.batch.progress import show_progress
+from raftstorm.harness.cli.app import EXIT_INTERRUPTED
+from raftstorm.harness.cli.batch_options import jobs_option, require_positive
+from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.exploring.change_point import TRIES, Stopped
-from raftstorm.harness.exploring.pinpoint import FailedRun, Pinpoint, load_failed_run, start
-from raftstorm.harness.run.progress import Progress, display
-from raftstorm.results.errors import StoreError
-from raftstorm.results.failure_curve import FILE, Curve, render_curve, save_curve
+from raftstorm.harness.exploring.pinpoint import Pinpoint, load_failed_run
+from raftstorm.results.failure_curve import FILE, render_curve, save_curve
 from raftstorm.results.store import find
-
-EXIT_INTERRUPTED = 130
 
 
 @click.command()
@@ -30,57 +29,38 @@ EXIT_INTERRUPTED = 130
     type=click.IntRange(min=10),
     default=TRIES,
     show_default=True,
-    help="With other chances, from each moment.",
+    help="Number of forks at each point in time.",
 )
-@click.option("--jobs", type=click.IntRange(min=1), help="Processes that simulate.  [default: one for each processor]")
+@jobs_option
 @results_option
 @json_option
 @debug_option
 def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: bool, debug: bool) -> None:
-    """Find out when a simulated run's failure became inevitable: play it again up to some 20 moments, and from each of
-    them on with other chances, and see how often the same failure comes.
+    """Find when a simulated run's failure became inevitable.
 
-    \b
-    Exit codes: 0 there is an answer ("no step" is one too), 3 could not run, 130 interrupted.
+    Replays the run up to about 20 points in time, continues from each with different random choices, and measures how
+    often the same failure occurs.
+
+    Exit codes: 0 finished (even if no moment was decisive), 2 inconclusive, 3 could not run, 130 interrupted.
     """
-    told = load_failed_run(find(results, run))
-    node_loader.check(told.plan.experiment)
-    with node_loader.use_node_source(told.plan.experiment):
-        curve = _searched(told, tries, jobs)
-    echo(render_curve(curve), err=as_json)
-    unkept: StoreError | None = None
-    try:
-        save_curve(told.folder.path, curve)
-    except StoreError as error:  # reported last, so that the answer is not lost
-        unkept = error
-    else:
-        echo(f"\nKept in {told.folder.path / FILE}.", err=as_json)
-    if as_json:
-        echo_json({"run": str(told.folder.path), **msgspec.to_builtins(curve)})
-    if unkept is not None:
-        raise unkept
-    if not curve.complete:
-        raise click.exceptions.Exit(EXIT_INTERRUPTED)
-
-
-def _searched(told: FailedRun, tries: int, jobs: int | None) -> Curve:
-    """Raises Abort if somebody ends it before anything is known."""
-    began = time.monotonic()
-    progress = Progress(now_s=lambda: time.monotonic() - began)
+    require_positive(jobs=jobs)
+    failed = load_failed_run(find(results, run))
+    node_loader.check(failed.plan.experiment)
     with (
-        display(progress) as shown,
-        interruptible(lambda text: None) as stopping,
-        start(jobs) as processes,
-        TemporaryDirectory(prefix="raftstorm-") as into,  # whose end tells the processes that nobody listens any more
+        show_progress("replaying") as progress,
+        ProcessExecutor(jobs) as executor,  # never inline, because replays fork and exit
+        TemporaryDirectory(prefix="raftstorm-") as scratch,  # removing it tells the workers to stop
     ):
-
-        def tick(doing: str) -> None:
-            progress.note(doing)
-            shown.refresh()
-
-        shown.say(f"{told.folder.name}: {told.shown.failure}, at {told.shown.at_ns / 1e9:.3f} s")
-        progress.begin("playing it again")
+        progress.echo(f"{failed.folder.name}: {failed.first.failure}, at {failed.first.at_ns / 1e9:.3f} s")
         try:
-            return Pinpoint(told, processes, Path(into), tries, stopping, tick).curve()
+            curve = Pinpoint(failed, executor, Path(scratch), tries, progress).curve()
         except Stopped:
             raise click.Abort from None
+    # Print before saving, so that a full disk does not lose the result.
+    echo(render_curve(curve), err=as_json)
+    if as_json:
+        echo_json({"run": str(failed.folder.path), **msgspec.to_builtins(curve)})
+    save_curve(failed.folder.path, curve)
+    echo(f"\nSaved to {failed.folder.path / FILE}.", err=as_json)
+    if not curve.complete:
+        raise click.exceptions.Exit(EXIT_INTERRUPTED if progress.interrupted() else EXIT_CODES[Verdict.UNKNOWN])

@@ -1,186 +1,145 @@
-"""`raftstorm shrink`: from a simulated run that fails to the smallest one that still does."""
+"""The `raftstorm shrink` command."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Mapping
+from itertools import count
 from pathlib import Path
-from typing import Any, Final, NoReturn
+from typing import Any, NoReturn
 
 import click
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.batch.runner import Pool, interruptible
-from raftstorm.harness.cli.options import debug_option, json_option, results_option
+from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.local_executors import local_executor
+from raftstorm.harness.batch.progress import show_progress
+from raftstorm.harness.cli.batch_options import jobs_option, require_positive
+from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.exploring.shrink import FailingRun, Scenario, Shrinker, capture_failing_run
-from raftstorm.harness.exploring.trial import findings_in, run_command
-from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
+from raftstorm.harness.exploring.trial import findings_in, load_simulation_plan, trial_runner
+from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.loading import read_schedule
-from raftstorm.harness.run.config.plan import Plan, create_plan
-from raftstorm.harness.run.progress import Display, Progress, display
+from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import write_script
+from raftstorm.results.nightly.artifacts import portable_path
+from raftstorm.results.replay_command import replay_command
 from raftstorm.results.store import RunFolder, create, find
-
-SMALL: Final = "small"
-NOT_REPRODUCED: Final = 2
-REPLACED: Final = ("nemesis", "swarm")
-"""Options in whose place the schedule stands."""
 
 
 @click.command()
 @click.argument("run", metavar="RUN", default="latest")
 @click.option(
-    "--minutes", type=float, default=10.0, show_default=True, help="At most; then the smallest so far counts."
+    "--minutes", type=float, default=10.0, show_default=True, help="Time limit; the smallest run so far is kept."
 )
-@click.option("--jobs", type=int, help="Processes that simulate.  [default: one for each processor]")
-@click.option("--name", help="The small run's name.  [default: RUN-small]")
+@jobs_option
+@click.option("--name", help="Name of the shrunk run.  [default: RUN-small]")
 @results_option
 @json_option
 @debug_option
 def shrink(
     run: str, minutes: float, jobs: int | None, name: str | None, results: Path, as_json: bool, debug: bool
 ) -> None:
-    """Make a simulated run that fails as small as can be: fewer faults, operations and nodes, less time, as long as it
-    fails in the same way. The result is a run of its own, with a schedule that makes it.
+    """Minimize a failing simulated run.
 
-    \b
-    Exit codes: 0 there is a smaller run, 2 the run could not be played from a script, 3 could not run.
+    Removes faults, operations, nodes and time for as long as the same failure occurs. The result is stored as a new
+    run, with the schedule that reproduces it.
+
+    Exit codes: 0 shrunk, 2 the failure could not be reproduced from a schedule, 3 could not run.
     """
-    if minutes <= 0:
-        raise BadInput(f"--minutes takes more than 0, not {minutes:g}.")
+    require_positive(minutes=minutes, jobs=jobs)
     source = find(results, run)
-    plan = _asked(source)
+    plan = load_simulation_plan(source)
     node_loader.check(plan.experiment)
-    began = time.monotonic()
-    progress = Progress(now_s=lambda: time.monotonic() - began)
     with node_loader.use_node_source(plan.experiment):
-        with display(progress) as shown, interruptible(shown.say) as stopping, Pool(jobs) as pool:
-            shown.say(f"shrinking {source.path}")
-            progress.begin("simulating")
-            shown.refresh()
-            failed = capture_failing_run(plan)
-            if failed is None:
-                raise BadInput(f"{source.name} does not fail (any more): there is nothing to shrink.")
-            shrinker = Shrinker(
-                pool,
-                failed.failures,
-                lambda: stopping() or progress.now_s() > minutes * 60,
-                lambda phase, story: _tick(progress, shown, shrinker, phase, story),
-            )
-            shown.say(f"it fails: {'; '.join(map(str, sorted(failed.failures)))}")
-            small = _shrunk(shrinker, failed)
-        if small is None:
-            _not_reproduced(source, shrinker, as_json)
-        folder, verdict, command = _keep(small, source, results, name)
-    _tell(source, folder, verdict, command, failed, shrinker, small, as_json)
+        with show_progress("simulating", minutes * 60) as progress, local_executor(jobs) as executor:
+            progress.echo(f"shrinking {source.path}")
+            progress.refresh()
+            original = capture_failing_run(plan)
+            if original is None:
+                raise BadInput(f"{source.name} does not fail when repeated, so there is nothing to shrink.")
+            if not original.scenario.script.operations:
+                raise CannotRun(
+                    f"{source.name} fails before the first client operation, so there is nothing to remove."
+                )
+            shrinker = Shrinker(trial_runner(executor), original.failures, progress)
+            scenario = shrinker.reproduce(original)
+            if scenario is not None:
+                scenario = shrinker.shrink(scenario, original.failed_after_s)
+        if scenario is None:
+            _exit_not_reproduced(source, shrinker, as_json)
+        folder = create(results, name or _unused_name(results, f"{source.name}-small"))
+        verdict = _store(scenario, source, folder)
+    _report(source, folder, verdict, original, shrinker, scenario, as_json)
 
 
-def _asked(folder: RunFolder) -> Plan:
-    """The plan as somebody asked for it. A schedule is the one in the folder."""
-    run = folder.run()
-    simulation = run.get("simulation")
-    if simulation is None:
-        raise BadInput(f"{folder.name} was no simulated run: only those can be made again, and so shrunk.")
-    if not isinstance(simulation, dict) or "asked" not in simulation:
-        raise BadInput(f"run.json of {folder.name} does not hold the options: the run cannot be made again.")
-    experiment = stored_experiment(run | {"options": simulation["asked"]})
-    if experiment.schedule is not None:
-        experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
-    return create_plan(experiment, read_schedule(experiment))
-
-
-def _shrunk(shrinker: Shrinker, failed: FailingRun) -> Scenario | None:
-    if not failed.story.script.operations:
-        raise CannotRun("It fails before clients have done anything: nothing can be taken away.")
-    story = shrinker.reproduce(failed)
-    return None if story is None else shrinker.shrink(story, failed.after_s)
-
-
-def _tick(progress: Progress, shown: Display, shrinker: Shrinker, phase: str, story: Scenario | None) -> None:
-    if progress.phase != phase:
-        progress.begin(phase)
-    progress.note(f"{shrinker.runs} runs" + (f", smallest so far: {story}" if story is not None else ""))
-    shown.refresh()
-
-
-def _not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -> NoReturn:
-    sentence = (
-        f"{source.name} fails, but played from a script it does not, in {shrinker.runs} attempts with different fates "
-        "of messages and disks: it cannot be shrunk."
+def _exit_not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -> NoReturn:
+    reason = (
+        f"{source.name} cannot be shrunk: replaying it from a schedule did not reproduce the failure in "
+        f"{shrinker.totals.runs} attempts" + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
     )
-    click.echo(sentence, err=True)
+    echo(reason, err=True)
     if as_json:
-        click.echo(msgspec.json.encode({"verdict": "unknown", "source": str(source.path), "reason": sentence}))
-    raise click.exceptions.Exit(NOT_REPRODUCED)
+        echo_json({"verdict": "unknown", "source": str(source.path), "reason": reason})
+    raise click.exceptions.Exit(EXIT_CODES[Verdict.UNKNOWN])
 
 
-def _keep(story: Scenario, source: RunFolder, results: Path, name: str | None) -> tuple[RunFolder, dict[str, Any], str]:
-    """The run folder, what was judged of it, and the command that makes it again."""
+def _store(scenario: Scenario, source: RunFolder, folder: RunFolder) -> dict[str, Any]:
+    """Run the shrunk scenario from a schedule file in `folder`, and return its verdict."""
     from raftstorm.harness.simulation.record import record
 
-    folder = create(results, name or _free_name(results, f"{source.name}-{SMALL}"))
-    schedule = folder.path / "schedule.toml"
-    experiment = msgspec.structs.replace(story.experiment, schedule=_shown(schedule))
-    command = run_command(experiment, REPLACED)
+    experiment = msgspec.structs.replace(
+        scenario.experiment, schedule=str(portable_path(folder.path / "schedule.toml"))
+    )
+    command = run_command(experiment, ("nemesis", "swarm"))  # the schedule replaces these options
     text = write_script(
-        story.script, head=[f"The run {source.name}, made small: {story}. It is made again by:", command]
+        scenario.script, head=[f"Run {source.name}, shrunk to {scenario.size}. To reproduce it:", command]
     )
     folder.save_schedule(text)
     record(create_plan(experiment, read_schedule(experiment)), folder, command=command)
-    folder.save_schedule(text)
-    return folder, check_run(folder), command
+    folder.save_schedule(text)  # recording has rewritten it without the comment
+    return check_run(folder)
 
 
-def _shown(path: Path) -> str:
-    """From where the command was started, if it lies there."""
-    here = Path.cwd()
-    return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)
-
-
-def _free_name(results: Path, wanted: str) -> str:
-    names = (wanted if number == 1 else f"{wanted}-{number}" for number in range(1, 1 << 31))
+def _unused_name(results: Path, base: str) -> str:
+    names = (base if number == 1 else f"{base}-{number}" for number in count(1))
     return next(name for name in names if not (results / name).exists())
 
 
-def _tell(
+def _report(
     source: RunFolder,
     folder: RunFolder,
-    verdict: Mapping[str, Any],
-    command: str,
-    failed: FailingRun,
+    verdict: dict[str, Any],
+    original: FailingRun,
     shrinker: Shrinker,
-    small: Scenario,
+    scenario: Scenario,
     as_json: bool,
 ) -> None:
-    anomalies = findings_in(verdict)
-    same = [found for found in anomalies if any(map(found.failure.may_be, failed.failures))]
-    if not same:
-        raise CannotRun(f"The small run in {folder.path} does not fail in the same way, though it did in memory.")
-    first = same[0]
+    finding = next(filter(shrinker.is_original, findings_in(verdict)), None)
+    if finding is None:
+        raise CannotRun(f"The shrunk run in {folder.path} no longer shows the failure, although it did in memory.")
     lines = [
-        f"{failed.story}",
-        f"  -> {small}, in {shrinker.runs} runs",
-        f"{first.checker}: {first.kind}: {first.text.splitlines()[0]}",
-        f"  {folder.path}",
-        f"  {command}",
+        f"{original.scenario.size}",
+        f"  -> {scenario.size}, in {shrinker.totals.runs} runs",
+        *([f"  may not be minimal: {shrinker.caveat}"] if shrinker.caveat else []),
+        f"{finding.checker}: {finding.kind}: {finding.text}",
+        f"  {replay_command(folder.path)}",
     ]
-    click.echo("\n".join(lines), err=as_json)
+    echo("\n".join(lines), err=as_json)
     if as_json:
-        told = {
-            "verdict": Verdict(verdict["verdict"]).value,
-            "source": str(source.path),
-            "run": str(folder.path),
-            "command": command,
-            "seed": small.experiment.seed,
-            "runs": shrinker.runs,
-            "before": dict(zip(SIZES, failed.story.size, strict=True)),
-            "after": dict(zip(SIZES, small.size, strict=True)),
-            "anomalies": verdict["anomalies"],
-        }
-        click.echo(msgspec.json.encode(told))
-
-
-SIZES: Final = ("faults", "operations", "nodes", "time_limit_s")
+        echo_json(
+            {
+                "verdict": Verdict(verdict["verdict"]).value,
+                "source": str(source.path),
+                "run": str(folder.path),
+                "command": folder.run()["command"],
+                "seed": scenario.experiment.seed,
+                "runs": shrinker.totals.runs,
+                "incomplete": shrinker.caveat,
+                "before": original.scenario.size._asdict(),
+                "after": scenario.size._asdict(),
+                "anomalies": verdict["anomalies"],
+            }
+        )

@@ -1,2 +1,8 @@
-"""Thousands of simulated runs: a search for failures (explorer), a hunt for known bugs (hunt), shrinking (shrink), and
-the moment from which on a run had to fail (pinpoint)."""
+"""Find and analyse failures with thousands of simulated runs.
+
+trial.py                      one run, simulated and checked in memory
+explorer.py, search_store.py  `explore`: try seeds until one fails
+hunt.py                       `bugs hunt`: measure how quickly each deliberate bug is found
+shrink.py, ddmin.py           `shrink`: minimize a failing run
+pinpoint.py                   `pinpoint`: find when a failure became inevitable (uses the remaining modules)
+"""

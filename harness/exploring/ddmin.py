@@ -1,9 +1,8 @@
-"""Delta debugging: the smallest part of a list that still fails.
+"""Delta debugging: find a minimal sublist that still fails.
 
-The algorithm is `ddmin` of Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (IEEE
-Transactions on Software Engineering 28(2), 2002, section 3): of n parts, try each alone, then all without each; if
-nothing fails, try again with twice as many parts. The result is 1-minimal: without any single one of its items it no
-longer fails.
+This is `ddmin` from Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (IEEE Transactions on
+Software Engineering 28(2), 2002, section 3). It splits the list into n parts and tries each part, then each complement.
+If none fails, it doubles n. The result is 1-minimal: removing any single item makes the failure disappear.
 """
 
 from __future__ import annotations
@@ -18,28 +17,30 @@ FirstFailing = Callable[[Sequence[Sequence[T]]], int | None]
 
 
 def ddmin(items: Sequence[T], first_failing: FirstFailing[T], *, empty: bool = True) -> list[T]:
-    """`items` fails. `first_failing`: the place of the first of some candidates that fails, in their order; None if
-    none does. `empty`: whether the empty list may be tried."""
-    left = list(items)
-    if empty and left and first_failing([[]]) is not None:
+    """Minimize the failing list `items`.
+
+    `first_failing` returns the index of the first candidate that fails, or None. `empty` allows the empty list.
+    """
+    remaining = list(items)
+    if empty and remaining and first_failing([[]]) is not None:
         return []
     parts = 2
-    while len(left) > 1:
-        pieces = _pieces(left, min(parts, len(left)))
-        without = [[item for other in pieces if other is not piece for item in other] for piece in pieces]
-        candidates = [*pieces, *(without if len(pieces) > 2 else ())]  # of two pieces, each is without the other
+    while len(remaining) > 1:
+        pieces = _split(remaining, min(parts, len(remaining)))
+        complements = [[item for other in pieces if other is not piece for item in other] for piece in pieces]
+        candidates = [*pieces, *(complements if len(pieces) > 2 else ())]  # two pieces complement each other
         failing = first_failing(candidates)
         if failing is None:
-            if len(pieces) == len(left):
-                return left
+            if len(pieces) == len(remaining):
+                return remaining
             parts = 2 * len(pieces)
         else:
-            left = candidates[failing]
+            remaining = candidates[failing]
             parts = 2 if failing < len(pieces) else max(len(pieces) - 1, 2)
-    return left
+    return remaining
 
 
-def _pieces(items: Sequence[T], count: int) -> list[list[T]]:
-    """As even as possible, in their order."""
-    bounds = [len(items) * place // count for place in range(count + 1)]
+def _split(items: Sequence[T], count: int) -> list[list[T]]:
+    """Split the items into consecutive parts of nearly equal length."""
+    bounds = [len(items) * index // count for index in range(count + 1)]
     return [list(items[begin:end]) for begin, end in pairwise(bounds)]

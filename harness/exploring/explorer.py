@@ -1,94 +1,108 @@
-"""The explorer: one seed after another, until something is found or the time is over."""
+"""Simulate one seed after another until a run fails or a limit is reached."""
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import count, islice
 
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.runner import Pool
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.search_store import SearchStore
-from raftstorm.harness.exploring.trial import Outcome, Trial
+from raftstorm.harness.exploring.trial import Outcome, Trial, TrialRunner
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.nightly.journal_entry import is_conclusive, plural
 
 
-@dataclass
+@dataclass(kw_only=True)
 class SearchTotals:
-    """The results of a search, of all its sessions together."""
+    """The accumulated outcomes of a series of trials."""
 
     runs: int = 0
     unknown: int = 0
-    """Runs that were neither valid nor a finding."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
-    fingerprints: set[int] = field(default_factory=set)
-    """Of the states that its runs reached."""
+    states: set[int] = field(default_factory=set)
     faults: Counter[str] = field(default_factory=Counter)
-    findings: list[Outcome] = field(default_factory=list)
-    troubles: list[Outcome] = field(default_factory=list)
-
-    @property
-    def states(self) -> int:
-        """The number of distinct states."""
-        return len(self.fingerprints)
+    failures: list[Outcome] = field(default_factory=list)
+    errors: list[Outcome] = field(default_factory=list)
+    reasons: dict[str, list[str]] = field(default_factory=dict)
+    """The reasons for unknown verdicts, grouped by their text without numbers."""
 
     def add(self, outcome: Outcome) -> None:
         self.runs += 1
-        self.unknown += outcome.verdict is Verdict.UNKNOWN
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
-        self.fingerprints.update(state for state, _ in outcome.states)
+        self.states.update(state for state, _ in outcome.states)
         self.faults.update(outcome.faults)
         if outcome.verdict is Verdict.INVALID:
-            self.findings.append(outcome)
-        if outcome.trouble is not None:
-            self.troubles.append(outcome)
+            self.failures.append(outcome)
+        if outcome.verdict is Verdict.UNKNOWN:
+            self.unknown += 1
+            for reason in outcome.reasons:
+                self.reasons.setdefault(re.sub(r"[\d.]+", "", reason), []).append(reason)
+        if outcome.error is not None:
+            self.errors.append(outcome)
+
+    @property
+    def verdict(self) -> Verdict:
+        return Verdict.INVALID if self.failures else Verdict.UNKNOWN if self.inconclusive_reason else Verdict.VALID
+
+    @property
+    def inconclusive_reason(self) -> str | None:
+        """Why the absence of failures proves nothing, or None if enough runs were checked."""
+        if self.errors:
+            message = (self.errors[0].error or "").strip().rpartition("\n")[2]
+            return f"{plural(len(self.errors), 'run')} hit a harness error (seed {self.errors[0].seed}: {message})"
+        if is_conclusive(self.runs - self.unknown, self.runs):
+            return None
+        if not self.runs:
+            return "no run was completed"
+        example = f" ({max(self.reasons.values(), key=len)[0]})" if self.reasons else ""
+        return f"{self.unknown} of {plural(self.runs, 'run')} could not be checked{example}"
 
 
 class Explorer:
-    """`experiment`: that of every trial, without its seed. `ends`: called before each trial, with the number of runs in
-    this session so far."""
+    """Continues a stored search with the seeds that its journal does not contain yet."""
 
-    def __init__(
-        self, experiment: Experiment, book: SearchStore, *, ends: Callable[[int], bool], keep_going: bool
-    ) -> None:
-        self.tally = SearchTotals()
-        self.unkept = ""
-        """Why an outcome could not be stored: then no new trial begins."""
+    def __init__(self, experiment: Experiment, store: SearchStore, *, keep_going: bool) -> None:
+        self.totals = SearchTotals()
+        self.session_runs = 0
+        self.journal_error = ""
+        """Why an outcome could not be journaled. No further trials start once this is set."""
         self._experiment = experiment
-        self._book = book
-        self._ends = ends
+        self._store = store
         self._keep_going = keep_going
-        outcomes = [*book.outcomes()]
-        for outcome in outcomes:
-            self.tally.add(outcome)
-        numbers = {outcome.number for outcome in outcomes}
-        seeds = {outcome.seed for outcome in outcomes if not outcome.fork}  # a fork's trial is another run of that seed
-        self._numbers = (number for number in count() if number not in numbers)
-        self._seeds = (seed for seed in count(book.search.first_seed) if seed not in seeds)
-        self._begun = 0
         self._found = False
 
-    def explore(self, pool: Pool, tick: Callable[[], object]) -> Iterator[tuple[Experiment, Outcome]]:
-        """The findings, as they come, each with the command that repeats it."""
-        for trial, outcome in pool.run(self._next, tick):
-            self.tally.add(outcome)
-            try:
-                self._book.add(outcome)
-            except CannotRun as error:  # findings are reported first
-                self.unkept = str(error)
-            if outcome.verdict is Verdict.INVALID:
-                self._found = True
-                yield trial.experiment, outcome
+    def explore(
+        self, runner: TrialRunner, progress: BatchProgress, max_runs: int | None
+    ) -> Iterator[tuple[Trial, Outcome]]:
+        """Run trials and yield those that fail."""
+        with self._store.journal as journal:
+            finished = [*journal.read()]
+            for outcome in finished:
+                self.totals.add(outcome)
+            for trial, outcome in runner.run(islice(self._trials(finished, progress), max_runs), progress.refresh):
+                self.totals.add(outcome)
+                self.session_runs += 1
+                try:
+                    journal.append(outcome)
+                except CannotRun as error:  # a failure must still be reported
+                    self.journal_error = str(error)
+                if outcome.verdict is Verdict.INVALID:
+                    self._found = True
+                    yield trial, outcome
 
-    def _next(self) -> Trial | None:
-        if self.unkept or self._ends(self._begun) or (self._found and not self._keep_going):
-            return None
-        self._begun += 1
-        experiment = msgspec.structs.replace(self._experiment, seed=next(self._seeds))
-        return Trial(experiment, next(self._numbers), coverage=True)
+    def _trials(self, finished: list[Outcome], progress: BatchProgress) -> Iterator[Trial]:
+        used_numbers = {outcome.number for outcome in finished}
+        used_seeds = {outcome.seed for outcome in finished if not outcome.fork}
+        numbers = (number for number in count() if number not in used_numbers)
+        seeds = (seed for seed in count(self._store.settings.first_seed) if seed not in used_seeds)
+        while not (self.journal_error or progress.should_stop() or (self._found and not self._keep_going)):
+            yield Trial(msgspec.structs.replace(self._experiment, seed=next(seeds)), next(numbers), coverage=True)

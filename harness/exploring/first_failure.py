@@ -1,4 +1,4 @@
-"""A run's failure: which it is, when it showed, whether it shows again, and what the run recorded at some time."""
+"""Identify the earliest failure in a run, detect it in a replay, and list the events around it."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 NS: Final = 1_000_000_000
 SIMULATION: Final = "simulation"
-"""The checker that tells what the simulator itself saw."""
-MOST_TARGETS: Final = 5
+"""The checker name for the invariant violations that the simulator detects."""
+MAX_TARGETS: Final = 5
 
 
 class TimedFailure(NamedTuple):
@@ -32,43 +32,43 @@ class TimedFailure(NamedTuple):
 
 
 def find_first_failure(run: Mapping[str, Any], verdict: Mapping[str, Any], history: History) -> TimedFailure | None:
-    """The failure that shows first. One that no operations prove shows when the run is over. None: there is none."""
+    """Return the earliest failure, if any. An anomaly without operations counts as occurring at the end of the run."""
     ends_ns = round(run["run_seconds"] * NS)
-    shown = [*_found_by_simulator(run)]
+    candidates = [*_invariant_violations(run)]
     operations = {operation.invoke.index: operation for operation in history.operations}
     for anomaly in verdict["anomalies"]:
         if anomaly["checker"] != SIMULATION:
             proof = [operations[index] for index in anomaly.get("operations", ()) if index in operations]
-            at_ns = max(map(_told_ns, proof), default=ends_ns)
-            shown.append(TimedFailure(at_ns, failure("raft", anomaly["checker"], anomaly)))
-    return min(shown, key=lambda each: each.at_ns, default=None)
+            at_ns = max(map(_evidence_time_ns, proof), default=ends_ns)
+            candidates.append(TimedFailure(at_ns, failure("", anomaly["checker"], anomaly)))
+    return min(candidates, key=lambda each: each.at_ns, default=None)
 
 
-def _found_by_simulator(run: Mapping[str, Any]) -> Iterator[TimedFailure]:
+def _invariant_violations(run: Mapping[str, Any]) -> Iterator[TimedFailure]:
     for finding in run["simulation"]["findings"]:
         result = simulation_result({"findings": [{"rule": "", "details": {}, **finding}]})
         yield from (TimedFailure(finding["time"], found) for found in _failures([result]))
 
 
-def _told_ns(operation: Operation) -> int:
-    """When it proves something: a read when it is answered, a write whose answer never came when it is sent."""
+def _evidence_time_ns(operation: Operation) -> int:
+    """Return the completion time of a successful operation, or the invocation time of any other."""
     completion = operation.completion
     return completion.time if completion is not None and completion.type is EventType.OK else operation.invoke.time
 
 
 def reproduces(simulated: Simulated, wanted: Failure) -> bool:
-    """Whether this failure is among what is found. Only those who could find it are asked."""
-    return wanted in _failures(_judged_for(simulated, wanted))
+    """Return True if the simulation shows this failure, running only the checkers that could report it."""
+    return wanted in _failures(_check_for(simulated, wanted))
 
 
 def _failures(results: Iterable[Result]) -> Iterator[Failure]:
     for result in results:
         if result.verdict is Verdict.INVALID:
             for anomaly in result.anomalies:
-                yield failure("raft", result.checker, msgspec.to_builtins(anomaly))
+                yield failure("", result.checker, msgspec.to_builtins(anomaly))
 
 
-def _judged_for(simulated: Simulated, wanted: Failure) -> Sequence[Result]:
+def _check_for(simulated: Simulated, wanted: Failure) -> Sequence[Result]:
     if wanted.checker == SIMULATION:
         return [simulation_result({"findings": msgspec.to_builtins(simulated.findings)})]
     history = decode(b"".join(simulated.history))
@@ -84,9 +84,9 @@ def _judged_for(simulated: Simulated, wanted: Failure) -> Sequence[Result]:
 def events_between(
     history: History, traces: Mapping[str, Sequence[Mapping[str, Any]]], from_ns: int, to_ns: int
 ) -> list[str]:
-    """Faults, elections and starts of nodes between two times, in their order."""
+    """Describe the faults, elections and restarts in a time range, in order."""
     events = [*_faults(history.nemesis), *_changes(traces)]
-    return [f"{words} ({at_ns / NS:.3f} s)" for at_ns, words in sorted(events) if from_ns <= at_ns <= to_ns]
+    return [f"{description} ({at_ns / NS:.3f} s)" for at_ns, description in sorted(events) if from_ns <= at_ns <= to_ns]
 
 
 def _faults(nemesis: Sequence[Event]) -> Iterator[tuple[int, str]]:
@@ -94,8 +94,8 @@ def _faults(nemesis: Sequence[Event]) -> Iterator[tuple[int, str]]:
         if event.type is EventType.OK and event.fault is not None and isinstance(event.value, dict):
             verb = "began" if event.value.get("action") == "begin" else "ended"
             targets = event.value.get("targets") or ()
-            who = f" on {', '.join(map(str, targets))}" if 0 < len(targets) <= MOST_TARGETS else ""
-            yield event.time, f"{event.f} {event.value.get('variant', '')}{who} {verb}"
+            target_list = f" on {', '.join(map(str, targets))}" if 0 < len(targets) <= MAX_TARGETS else ""
+            yield event.time, f"{event.f} {event.value.get('variant', '')}{target_list} {verb}"
 
 
 def _changes(traces: Mapping[str, Sequence[Mapping[str, Any]]]) -> Iterator[tuple[int, str]]:
@@ -103,8 +103,8 @@ def _changes(traces: Mapping[str, Sequence[Mapping[str, Any]]]) -> Iterator[tupl
         role = None
         for line in trace:
             if line["event"] == "start" and line["mono"]:
-                yield line["mono"], f"{node} started again"
+                yield line["mono"], f"{node} restarted"
             elif line["role"] != role and "leader" in (line["role"], role):
-                became = f"was elected in term {line['term']}" if role != "leader" else "no longer led"
-                yield line["mono"], f"{node} {became}"
+                change = f"was elected in term {line['term']}" if role != "leader" else "stepped down"
+                yield line["mono"], f"{node} {change}"
             role = line["role"]

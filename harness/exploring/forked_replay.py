@@ -1,12 +1,10 @@
-"""A simulated run is played again up to some moments, and from each of them on with other chances.
+"""Replay a simulated run and fork it at given times, each fork continuing with different random choices.
 
-    worker -> player: plays the run as it was, and stops before the first event of each moment
-                -> one process for each salt, forked there: goes on, and tells whether the failure came
+    worker -> replayer: repeats the run, pausing before the first event at each fork time
+                -> one child process per salt: continues, and reports whether the failure occurred
 
-Coroutines cannot be copied, and a process can. So what lies before a moment is played once, not once for each try. What
-a try does is what `--fork MOMENT:SALT` does in a run from the beginning, to the last bit: streams of chance go on
-differently, and other faults are drawn. Only, a run from the beginning knows its forks from the beginning, and this one
-learns of them on the way.
+Coroutines cannot be copied but processes can, so the common prefix is simulated only once. Each fork behaves exactly
+like a complete run with `--fork TIME:SALT`.
 """
 
 from __future__ import annotations
@@ -22,7 +20,6 @@ from typing import Any, Final, NoReturn
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.first_failure import reproduces
 from raftstorm.harness.exploring.replay_messages import Baseline, ForkResult, ReplayError, ReplayRequest
-from raftstorm.harness.exploring.search_store import Lines
 from raftstorm.harness.nemesis.commands import Command
 from raftstorm.harness.nemesis.schedule import Timed, turned
 from raftstorm.harness.run.config.plan import Plan, create_plan
@@ -32,12 +29,11 @@ from raftstorm.harness.simulation.simulate import Simulated, Simulation
 from raftstorm.harness.world.streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
-TRY_LIMIT_S: Final = 60.0
-"""Of processor time, for each try."""
+FORK_CPU_LIMIT_S: Final = 60.0
 
 
-class _World(VirtualWorld):
-    """`before` is called before each event, with its time."""
+class _ForkableWorld(VirtualWorld):
+    """A virtual world that calls `before` with the time of each upcoming event."""
 
     def __init__(self, seed: int, forks: Iterable[Fork], before: Callable[[int], object]) -> None:
         super().__init__(seed, forks=tuple(forks))
@@ -53,23 +49,23 @@ class _World(VirtualWorld):
         super()._cancel_all()
 
     def adopt(self, name: str, rng: Any) -> Any:
-        """Any stream may have to go on differently."""
+        """Register every random stream, since a later fork may reseed any of them."""
         self._streams.setdefault(name, []).append(rng)
         return rng
 
-    def turn(self, fork: Fork) -> None:
+    def apply_fork(self, fork: Fork) -> None:
         self._forks = (*self._forks, fork)
         self._fork(fork)
 
 
-class _Turning(Coordinator):
-    """Its drawn faults can still be replaced while they come."""
+class _ForkableCoordinator(Coordinator):
+    """A coordinator whose random fault schedule can be replaced during the run."""
 
     _began_ns: int
     _timetable: list[Timed]
-    _fed: int = 0
-    """How many commands of the timetable have been passed on."""
-    _turned: bool = False
+    _issued: int = 0
+    """The number of scheduled commands issued so far."""
+    _forked: bool = False
 
     def _schedule(self) -> Iterable[Timed]:
         self._began_ns = self._world.now()
@@ -77,24 +73,25 @@ class _Turning(Coordinator):
         return self._timetable
 
     def _put_scheduled(self, command: Command) -> None:
-        if not self._turned:
-            self._fed += 1
+        if not self._forked:
+            self._issued += 1
             super()._put_scheduled(command)
 
-    def turn(self, fork: Fork) -> None:
-        """Once: the rest of the timetable becomes what it would have been if the fork had been known before."""
-        assert not self._turned
+    def apply_fork(self, fork: Fork) -> None:
+        """Switch to the remaining schedule of a run configured with this fork. Can be called only once."""
+        assert not self._forked
         if self._plan.script is not None:
             return
         others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
         mark = f"-{len(self._experiment.forks) + 1}"
-        turned_ = turned(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
-        self._turned = True
-        self._world.spawn(self._feed(turned_[self._fed :]), name="schedule")
+        timetable = turned(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
+        self._forked = True
+        self._world.spawn(self._feed(timetable[self._issued :]), name="schedule")
 
     async def _feed(self, rest: Iterable[Timed]) -> None:
-        """As `feed` does it, but counted from when the main phase began. To the last bit: many faults end at the same
-        time, and whose end comes first changes a run."""
+        """Issue the commands with exactly the timing of `feed`. Many faults end simultaneously, and their order
+        matters.
+        """
         for timed in rest:
             ahead_s = timed.at_s - (self._world.now() - self._began_ns) / NS
             if ahead_s > 0:
@@ -103,85 +100,87 @@ class _Turning(Coordinator):
 
 
 class ForkableSimulation(Simulation):
-    """`before` is called before each event, with its time: there it can be left, or go on differently."""
+    """A simulation that calls `before` ahead of each event, so that it can be inspected or forked there."""
 
     def __init__(self, plan: Plan, before: Callable[[int], object]) -> None:
         assert plan.experiment.seed is not None
-        self._own_world = _World(plan.experiment.seed, plan.experiment.forks, before)
+        self._own_world = _ForkableWorld(plan.experiment.seed, plan.experiment.forks, before)
         super().__init__(plan, world=self._own_world)
 
     def _phase(self, name: str, seconds: float | None = None) -> Any:
         if name == "main" and self.conductor is not None:
-            self.conductor.__class__ = _Turning
+            self.conductor.__class__ = _ForkableCoordinator
         return super()._phase(name, seconds)
 
-    def turn(self, fork: Fork) -> None:
-        """From now on, before the next event."""
-        self._own_world.turn(fork)
-        if isinstance(self.conductor, _Turning):
-            self.conductor.turn(fork)
+    def apply_fork(self, fork: Fork) -> None:
+        """Switch to the fork's random choices before the next event."""
+        self._own_world.apply_fork(fork)
+        if isinstance(self.conductor, _ForkableCoordinator):
+            self.conductor.apply_fork(fork)
 
-    def so_far(self) -> Simulated:
+    def partial_result(self) -> Simulated:
         return self._collect()
 
 
 class Replayer:
-    """Plays the run of a walk. It has a process of its own, which ends with it."""
+    """Executes one request. It must run in its own process, which it exits when done."""
 
-    def __init__(self, walk: ReplayRequest) -> None:
-        self._walk = walk
-        self._lines = Lines(walk.answers)
-        self._left = list(walk.moments_ns)
+    def __init__(self, request: ReplayRequest) -> None:
+        self._request = request
+        self._responses = request.responses
+        self._fork_times = list(request.fork_times_ns)
         self._fork: tuple[int, int] | None = None
-        """In a try: its moment and salt."""
-        self._simulation = ForkableSimulation(create_plan(walk.experiment, walk.script), self._before)
+        """The time and salt of this process, if it is a fork."""
+        self._simulation = ForkableSimulation(create_plan(request.experiment, request.script), self._before)
 
     def play(self) -> None:
-        self._tell(self._simulation.run())
+        self._respond(self._simulation.run())
 
     def _before(self, due_ns: int) -> None:
-        while self._left and due_ns >= self._left[0]:
-            self._try_all(self._left.pop(0))
-        if self._walk.until_ns is not None and due_ns > self._walk.until_ns:
-            self._tell(self._simulation.so_far())
+        while self._fork_times and due_ns >= self._fork_times[0]:
+            self._fork_all(self._fork_times.pop(0))
+        if self._request.until_ns is not None and due_ns > self._request.until_ns:
+            self._respond(self._simulation.partial_result())
 
-    def _try_all(self, at_ns: int) -> None:
-        """Returns in the player, when all are over, and in each try."""
-        reproduces(self._simulation.so_far(), self._walk.failure)  # what that imports, each try would import anew
+    def _fork_all(self, at_ns: int) -> None:
+        """Fork once per salt. Returns immediately in each child, and in the parent after all children have exited."""
+        reproduces(
+            self._simulation.partial_result(), self._request.failure
+        )  # import the checkers once, not in every fork
         gc.collect()
-        gc.freeze()  # what nobody looks at is not copied
-        for salt in self._walk.salts:
-            if not self._walk.answers.parent.exists():
+        gc.freeze()  # keeps the collector from touching, and thus copying, shared pages
+        for salt in self._request.salts:
+            if not self._request.response_path.parent.exists():
                 os._exit(0)
             if (child := fork()) == 0:
-                signal.setitimer(signal.ITIMER_PROF, TRY_LIMIT_S)  # whose signal ends it
-                self._fork, self._left = (at_ns, salt), []
-                self._simulation.turn(Fork(at_ns / NS, salt))
+                signal.setitimer(signal.ITIMER_PROF, FORK_CPU_LIMIT_S)  # SIGPROF kills a runaway fork
+                self._fork, self._fork_times = (at_ns, salt), []
+                self._simulation.apply_fork(Fork(at_ns / NS, salt))
                 return
             _, status = os.waitpid(child, 0)
             if status != 0:
-                self._lines.add(ForkResult(at_ns, salt, None))
-        if not self._left:
+                self._responses.append(ForkResult(at_ns, salt, None))
+        if not self._fork_times:
             os._exit(0)
 
-    def _tell(self, simulated: Simulated) -> NoReturn:
-        came = reproduces(simulated, self._walk.failure)
+    def _respond(self, simulated: Simulated) -> NoReturn:
+        reproduced = reproduces(simulated, self._request.failure)
         if self._fork is None:
-            recorded = self._walk.history.read_bytes()
-            self._lines.add(Baseline(recorded.startswith(b"".join(simulated.history)), came))
+            recorded = self._request.history_path.read_bytes()
+            self._responses.append(Baseline(recorded.startswith(b"".join(simulated.history)), reproduced))
         else:
-            self._lines.add(ForkResult(*self._fork, came))
+            self._responses.append(ForkResult(*self._fork, reproduced))
         os._exit(0)
 
 
-def play(walk: ReplayRequest) -> None:
-    """Returns when everything has been tried."""
-    player = fork()
-    if player == 0:
+def play(request: ReplayRequest) -> None:
+    """Execute a request in a child process and wait for it."""
+    pid = fork()
+    if pid == 0:
         try:
-            Replayer(walk).play()
+            Replayer(request).play()
         except BaseException:
-            with suppress(CannotRun):  # nobody wants to know any more
-                Lines(walk.answers).add(ReplayError(traceback.format_exc()))
+            with suppress(CannotRun):  # the request was cancelled
+                request.responses.append(ReplayError(traceback.format_exc()))
         os._exit(1)
-    os.waitpid(player, 0)
+    os.waitpid(pid, 0)

@@ -1,83 +1,60 @@
-"""The hunt: for each bug of the catalogue, run after run until it is found, with the same settings for all. The last
-run is for the node without bugs, in which nothing may be found.
+"""Measure how quickly each deliberate bug is found, using the same settings for all of them.
 
-One line is kept for each run (`HuntEntry`), so a hunt can be stopped at any moment and continues with the next seed.
+The bug-free node runs last as a control, and must not fail. The journal has the settings, then one entry per run.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import count, islice
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.runner import Pool
+from raftstorm.harness.batch.journal import Journal, check_format
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.exploring.search_store import FORMAT, Lines, check_format
-from raftstorm.harness.exploring.trial import Finding, Outcome, Trial
+from raftstorm.harness.exploring.explorer import SearchTotals
+from raftstorm.harness.exploring.search_store import FORMAT
+from raftstorm.harness.exploring.trial import Finding, Outcome, Trial, TrialRunner
 from raftstorm.harness.run.config.experiment import Experiment
 
 
 class HuntSettings(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
-    """The first line: what all bugs have in common. `options`: of the experiment."""
-
     options: dict[str, Any]
     first_seed: int
     version: str
     format: int = 0
 
-    def as_kept(self, kept: HuntSettings, words: Collection[str]) -> HuntSettings:
-        """With the names that a kept hunt has, for options that were given in words such as "all": these may mean more
-        by now."""
-        names = {option: kept.options[option] for option in words if option in kept.options}
-        return msgspec.structs.replace(self, options=self.options | names)
-
-    def same_as(self, other: HuntSettings) -> bool:
-        """An option that one of them does not know had its default value there. So another version can continue a
-        hunt."""
-        return self._whole() == other._whole()
-
-    def _whole(self) -> HuntSettings:
+    def is_compatible(self, other: HuntSettings) -> bool:
+        """Compare two sets of settings. Options that an older version did not store count as their defaults."""
         defaults = msgspec.json.decode(msgspec.json.encode(Experiment()))
-        return msgspec.structs.replace(self, options=defaults | self.options, version="", format=0)
+        return (self.first_seed, defaults | self.options) == (other.first_seed, defaults | other.options)
 
 
 class HuntEntry(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
     bug: str | None
-    """None: the node without bugs."""
+    """None for the bug-free control."""
     wall_s: float
-    """The time spent on this bug so far, in all sessions."""
+    """The total time spent on this bug so far."""
     outcome: Outcome
 
 
 @dataclass
-class BugResult:
-    """The results for one bug."""
-
+class BugResult(SearchTotals):
     bug: str | None
-    runs: int = 0
-    unknown: int = 0
-    virtual_s: float = 0.0
-    cpu_s: float = 0.0
     wall_s: float = 0.0
-    found: Outcome | None = None
-    """The first finding."""
-    numbers: set[int] = field(default_factory=set)
-    """The numbers of the finished runs."""
+    finished_numbers: set[int] = field(default_factory=set)
 
-    def add(self, step: HuntEntry) -> None:
-        outcome = step.outcome
-        self.runs += 1
-        self.unknown += outcome.verdict is Verdict.UNKNOWN
-        self.virtual_s += outcome.virtual_s
-        self.cpu_s += outcome.cpu_s
-        self.wall_s = max(self.wall_s, step.wall_s)
-        self.numbers.add(outcome.number)
-        if self.found is None and outcome.verdict is Verdict.INVALID:
-            self.found = outcome
+    @property
+    def name(self) -> str:
+        return self.bug or "(no bug)"
+
+    @property
+    def found(self) -> Outcome | None:
+        return self.failures[0] if self.failures else None
 
     @property
     def findings(self) -> Sequence[Finding]:
@@ -85,108 +62,105 @@ class BugResult:
 
 
 class HuntStore:
-    """The file of a hunt. `rows`: the results for each bug so far. `hunting`: what it was begun with."""
+    """The journal of a hunt, and the results per bug that follow from it."""
 
-    def __init__(self, path: Path, hunting: HuntSettings, words: Collection[str] = ()) -> None:
-        """Continues with what the file holds. `words`: options that were given in words. Raises BadInput if the file
-        belongs to another hunt, and CannotRun if it cannot be written."""
-        self.hunting = hunting
-        self._lines = Lines(path)
-        self.rows: dict[str | None, BugResult] = {}
+    def __init__(self, path: Path, settings: HuntSettings, wildcards: Collection[str] = ()) -> None:
+        """Open or create the journal. Raises BadInput if it belongs to a hunt with other settings.
+
+        `wildcards` names the options given as "all". They keep their stored values, since "all" grows between releases.
+        """
+        self.settings = msgspec.structs.replace(settings, format=FORMAT)
+        self.journal = Journal[HuntSettings | HuntEntry](path, HuntSettings | HuntEntry)
+        self._results: dict[str | None, BugResult] = {}
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise CannotRun(f"{path.parent} cannot be created: {error.strerror}.") from error
-        self._lines.mend()
-        self._read(path, words)
+        check_format(path, next(Journal[dict[str, Any]](path, dict[str, Any]).read(), {}), FORMAT)
+        with self.journal:
+            self._load(wildcards)
 
-    def _read(self, path: Path, words: Collection[str]) -> None:
-        check_format(f"The hunt {path}", next(self._lines.read(dict[str, Any]), {}))
-        read = self._lines.read(HuntSettings | HuntEntry)  # type: ignore[arg-type]
-        head = next(read, None)
-        if isinstance(head, HuntSettings):
-            self.hunting = self.hunting.as_kept(head, words)
-        if head is None:
-            self._lines.add(msgspec.structs.replace(self.hunting, format=FORMAT))
-        elif not (isinstance(head, HuntSettings) and head.same_as(self.hunting)):
+    def _load(self, wildcards: Collection[str]) -> None:
+        entries = self.journal.read()
+        stored = next(entries, None)
+        if stored is None:
+            self.journal.append(self.settings)
+            return
+        if isinstance(stored, HuntSettings):
+            expanded = {name: stored.options[name] for name in wildcards if name in stored.options}
+            self.settings = msgspec.structs.replace(self.settings, options=self.settings.options | expanded)
+        if not (isinstance(stored, HuntSettings) and stored.is_compatible(self.settings)):
             raise BadInput(
-                f"{path} holds a hunt with other settings: choose another file by --store, or start again by --fresh."
+                f"{self.journal.path} is a hunt with other settings: use another --store, or --fresh to start over."
             )
-        for line in read:
-            if isinstance(line, HuntEntry):
-                self.row(line.bug).add(line)
+        for entry in entries:
+            if isinstance(entry, HuntEntry):
+                self._accumulate(entry)
 
-    def row(self, bug: str | None) -> BugResult:
-        return self.rows.setdefault(bug, BugResult(bug))
+    def result(self, bug: str | None) -> BugResult:
+        return self._results.setdefault(bug, BugResult(bug))
 
-    def add(self, step: HuntEntry) -> None:
-        self._lines.add(step)
-        self.row(step.bug).add(step)
+    def add(self, entry: HuntEntry) -> None:
+        self.journal.append(entry)
+        self._accumulate(entry)
+
+    def _accumulate(self, entry: HuntEntry) -> None:
+        result = self.result(entry.bug)
+        result.add(entry.outcome)
+        result.wall_s = max(result.wall_s, entry.wall_s)
+        result.finished_numbers.add(entry.outcome.number)
 
 
 @dataclass(frozen=True)
 class Hunt:
-    """`experiment`: without its seed and bug. `stops`: whether the user wants it to end. `now_s`: a clock, seconds."""
-
     experiment: Experiment
-    first_seed: int
-    record: HuntStore
+    store: HuntStore
     seconds_per_bug: float
-    now_s: Callable[[], float]
-    stops: Callable[[], bool]
     runs_per_bug: int | None = None
 
-    def is_over(self, row: BugResult) -> bool:
-        """Found, or given up."""
-        return (
-            row.found is not None
-            or row.wall_s >= self.seconds_per_bug
-            or (self.runs_per_bug is not None and row.runs >= self.runs_per_bug)
-        )
+    def is_finished(self, result: BugResult) -> bool:
+        out_of_runs = self.runs_per_bug is not None and result.runs >= self.runs_per_bug
+        return result.found is not None or result.wall_s >= self.seconds_per_bug or out_of_runs
 
-    def hunt(self, bugs: Sequence[str | None], pool: Pool, tick: Callable[[BugResult], object]) -> Iterator[BugResult]:
-        """Each bug's row as soon as it is complete, including those of earlier sessions."""
-        for bug in bugs:
-            row = self.record.row(bug)
-            if not self.is_over(row):
-                self._hunt_one(row, pool, tick)
-            if self.stops() and not self.is_over(row):
+    def run(self, bugs: Sequence[str | None], runner: TrialRunner, progress: BatchProgress) -> Iterator[BugResult]:
+        """Yield the result for each bug once it is final, including results from earlier sessions."""
+        with self.store.journal:
+            for result in map(self.store.result, bugs):
+                if not self.is_finished(result):
+                    self._hunt_bug(result, runner, progress)
+                if not self.is_finished(result):  # interrupted
+                    return
+                yield result
+
+    def _hunt_bug(self, result: BugResult, runner: TrialRunner, progress: BatchProgress) -> None:
+        progress.begin(result.name)
+        progress.status = lambda: [f"{result.runs} runs, {result.virtual_s / 60:.1f} virtual minutes"]
+        started_s = progress.now_s() - result.wall_s
+        runs_left = None if self.runs_per_bug is None else self.runs_per_bug - result.runs
+        for _, outcome in runner.run(islice(self._trials(result, progress), runs_left), progress.refresh):
+            self.store.add(HuntEntry(bug=result.bug, wall_s=round(progress.now_s() - started_s, 3), outcome=outcome))
+
+    def _trials(self, result: BugResult, progress: BatchProgress) -> Iterator[Trial]:
+        for number in count():
+            if progress.interrupted() or self.is_finished(result):
                 return
-            yield row
-
-    def _hunt_one(self, row: BugResult, pool: Pool, tick: Callable[[BugResult], object]) -> None:
-        began_s = self.now_s() - row.wall_s
-        numbers = (number for number in range(1 << 31) if number not in row.numbers)
-        begun = row.runs
-
-        def next_trial() -> Trial | None:
-            nonlocal begun
-            out_of_time = self.now_s() - began_s >= self.seconds_per_bug
-            enough = self.runs_per_bug is not None and begun >= self.runs_per_bug
-            if self.stops() or row.found is not None or out_of_time or enough:
-                return None
-            begun += 1
-            number = next(numbers)
-            seed = self.first_seed + number
-            return Trial(msgspec.structs.replace(self.experiment, bug=row.bug, seed=seed), number)
-
-        for _, outcome in pool.run(next_trial, lambda: tick(row)):
-            wall_s = round(self.now_s() - began_s, 3)
-            self.record.add(HuntEntry(bug=row.bug, wall_s=wall_s, outcome=outcome))
+            if number not in result.finished_numbers:
+                seed = self.store.settings.first_seed + number
+                yield Trial(msgspec.structs.replace(self.experiment, bug=result.bug, seed=seed), number)
 
 
-def result_json(row: BugResult, command: str | None) -> Mapping[str, Any]:
-    """A row for --json. `command`: repeats the finding."""
+def result_json(result: BugResult, command: str | None) -> Mapping[str, Any]:
     return {
-        "bug": row.bug,
-        "found": row.found is not None,
-        "checkers": sorted({found.checker for found in row.findings}),
-        "anomalies": msgspec.to_builtins(row.findings),
-        "runs": row.runs,
-        "unknown": row.unknown,
-        "virtual_s": round(row.virtual_s, 3),
-        "wall_s": round(row.wall_s, 3),
-        "cpu_s": round(row.cpu_s, 3),
-        "seed": row.found.seed if row.found else None,
+        "bug": result.bug,
+        "found": result.found is not None,
+        "inconclusive": None if result.found else result.inconclusive_reason,
+        "checkers": sorted({finding.checker for finding in result.findings}),
+        "anomalies": msgspec.to_builtins(result.findings),
+        "runs": result.runs,
+        "unknown": result.unknown,
+        "virtual_s": round(result.virtual_s, 3),
+        "wall_s": round(result.wall_s, 3),
+        "cpu_s": round(result.cpu_s, 3),
+        "seed": result.found.seed if result.found else None,
         "command": command,
     }

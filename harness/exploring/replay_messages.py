@@ -1,73 +1,57 @@
-"""What is asked about a failure, and what comes back: whether it comes again from some moment on, with other chances.
+"""The requests that `pinpoint` sends to its replay processes, and their responses.
 
-It is answered in another process (again.py), which appends each answer to a file as soon as it has it. So whoever asks
-can show them as they come, and has those that there are when somebody ends it.
+Each response is appended to a file immediately, so the command can show progress and keep partial results on Ctrl-C.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
-from raftstorm.harness.exploring.search_store import Lines
+from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
 from raftstorm.results.failure import Failure
 
 
-@dataclass(frozen=True)
-class ReplayRequest:
-    """One replay, which stops at some moments. `until_ns`: the failure has to come by then; None: by the end of the
-    run. `moments_ns`: in their order; without any, the run is only compared with how it was. `salts`: of the forks that
-    begin at each of them. `answers`: the file; once its folder is gone, nobody wants to know any more. `history`: what
-    was recorded."""
+class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
+    """The result of replaying the run without forks."""
 
-    number: int
-    experiment: Experiment
-    script: Script | None
-    failure: Failure
-    until_ns: int | None
-    moments_ns: tuple[int, ...]
-    salts: tuple[int, ...]
-    answers: Path
-    history: Path
+    same_history: bool
+    reproduced: bool
 
 
-class Baseline(msgspec.Struct, frozen=True, tag="as-it-was"):
-    """The run itself, played again."""
-
-    same: bool
-    """Whether the history is the one that was recorded."""
-    came: bool
-
-
-class ForkResult(msgspec.Struct, frozen=True, tag="try"):
+class ForkResult(msgspec.Struct, frozen=True, tag="fork"):
     at_ns: int
     salt: int
-    came: bool | None
-    """None: it took too long to tell, or its process died."""
+    reproduced: bool | None
+    """None if the fork timed out or its process died."""
 
 
-class ReplayError(msgspec.Struct, frozen=True, tag="trouble"):
-    """An error in raftstorm itself that ended a replay."""
-
-    text: str
+class ReplayError(msgspec.Struct, frozen=True, tag="error"):
+    traceback: str
 
 
 Response = Baseline | ForkResult | ReplayError
 
 
-class ResponseReader:
-    """Those in a file that grows, each once."""
+@dataclass(frozen=True)
+class ReplayRequest:
+    """Replay a run, forking once per salt at each fork time. Without fork times, verify it against its history."""
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self._seen = 0
+    experiment: Experiment
+    script: Script | None
+    failure: Failure
+    until_ns: int | None
+    """The deadline for the failure to occur; None means the end of the run."""
+    fork_times_ns: tuple[int, ...]
+    salts: tuple[int, ...]
+    response_path: Path
+    """Removing the directory of this file cancels the request."""
+    history_path: Path
 
-    def new(self) -> Iterator[Response]:
-        lines: list[Response] = list(Lines(self.path).read(Response))  # type: ignore[arg-type]
-        yield from lines[self._seen :]
-        self._seen = len(lines)
+    @property
+    def responses(self) -> Journal[Response]:
+        return Journal(self.response_path, Response, sync=False)

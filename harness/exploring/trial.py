@@ -1,13 +1,13 @@
-"""A trial: one experiment with one seed, simulated and judged in memory, and its outcome in a few words."""
+"""A trial: one seed of an experiment, simulated and checked in memory, and reduced to a compact outcome."""
 
 from __future__ import annotations
 
-import shlex
 import time
 import traceback
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -15,96 +15,118 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
+from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.in_memory import evidence_of, judge_simulated
+from raftstorm.harness.run.checking.stored_run import check_run, stored_experiment
 from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
-from raftstorm.harness.run.config.experiment import Experiment, to_flags
-from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import read_schedule
+from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.script import Script
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.stored import with_causes
-from raftstorm.results.failure import Failure, failure, with_rules
+from raftstorm.results.failure import (
+    Failure,
+    FailureGroup,
+    ObservedFailure,
+    failure,
+    failure_groups,
+    flatten_groups,
+    restore_groups,
+)
+from raftstorm.results.store import RunFolder, create
 
 DEFAULTS: Final[Mapping[str, Any]] = {"cluster": "sim", "workload": "all", "time-limit": 20.0, "rate": 60.0}
-"""The defaults of searches, where they differ from those of a run: shorter and calmer runs mean more runs, and more
-beginnings; each run draws some of all workloads."""
-OWN: Final = ("runs", "name", "results", "keep")
-"""Options that do not influence what happens in a trial."""
+"""Searches default to shorter runs with less load than `raftstorm run`, so that they cover more seeds."""
 
 
 @dataclass(frozen=True)
 class Trial:
-    """`experiment` has its seed. `script`: replaces what would be drawn. `coverage`: whether to collect the states that
-    it reaches."""
-
     experiment: Experiment
     number: int = 0
     script: Script | None = None
+    """Replaces the randomly generated faults and operations."""
     coverage: bool = False
+    """True to collect the cluster states that the run reaches."""
 
 
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The first anomaly of a failure."""
+    """One symptom of a failure, with the text of its clearest anomaly."""
 
     checker: str
     kind: str
     text: str
     rule: str = ""
-    """Which rule was broken, if that is known."""
+    """The id of the violated invariant, if the root cause is known."""
+    group: int = 0
+    """Symptoms of the same bug in a run share this number."""
 
     @property
     def failure(self) -> Failure:
-        return failure("raft", self.checker, {"kind": self.kind, "text": self.text, "details": {"rule": self.rule}})
+        return failure("", self.checker, {"kind": self.kind, "text": self.text}, self.rule)
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a trial, as stored in the journal of a search or hunt."""
+
     number: int = 0
-    """The trial's number in its search."""
     parent: int | None = None
-    """The number of the trial of which it was a variation, in searches of version 0.1.0 that learned."""
+    """Only in searches stored by the first release: the trial from which this one was forked."""
     seed: int
     fork: tuple[str, ...] = ()
     verdict: Verdict
     findings: tuple[Finding, ...] = ()
-    """Empty if the verdict is unknown: too few operations, or a fault that never took effect, are not findings."""
     reasons: tuple[str, ...] = ()
-    """Why it is unknown."""
-    trouble: str | None = None
-    """The traceback of an error in raftstorm itself that ended it."""
+    """Why the verdict is unknown."""
+    error: str | None = msgspec.field(default=None, name="trouble")
+    """The traceback of a harness error that ended the trial."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
-    """For simulating and judging."""
     digest: str = ""
     faults: dict[str, int] = {}
-    """Those that took effect, by kind."""
+    """The number of faults that took effect, by kind."""
     states: tuple[tuple[int, float], ...] = ()
-    """Fingerprints of states (harness/simulation/coverage.py), each with the time (s) at which it was first
-    reached, the oldest first."""
+    """The fingerprint of each cluster state, with the time in seconds at which it was first reached."""
+
+    @property
+    def groups(self) -> list[FailureGroup]:
+        return restore_groups(ObservedFailure(each.failure, each.text, each.group) for each in self.findings)
+
+
+TrialRunner = BatchRunner[Trial, Outcome]
+
+
+def trial_runner(executor: Executor) -> TrialRunner:
+    """Return a runner for trials that records the death of a worker as a harness error and continues."""
+
+    def handle_error(trial: Trial, error: RaftstormError) -> Outcome:
+        if not isinstance(error, WorkerDied):
+            raise error
+        return Outcome(number=trial.number, seed=trial.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=str(error))
+
+    return BatchRunner(executor, run_trial, handle_error)
 
 
 def run_trial(trial: Trial) -> Outcome:
-    """Raises BadInput for a node that cannot be simulated; an error in the harness becomes the outcome's `trouble`."""
+    """Simulate and check one trial. Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
     seed = trial.experiment.seed
     assert seed is not None
-    began = time.process_time()
+    started_s = time.process_time()
     try:
-        outcome = _simulated(trial, seed)
+        outcome = _simulate(trial, seed)
     except BadInput:
         raise
     except Exception:
-        outcome = Outcome(seed=seed, verdict=Verdict.UNKNOWN, trouble=traceback.format_exc())
-    return msgspec.structs.replace(
-        outcome,
-        number=trial.number,
-        fork=trial.experiment.fork,
-        cpu_s=round(time.process_time() - began, 3),
-    )
+        outcome = Outcome(seed=seed, verdict=Verdict.UNKNOWN, error=traceback.format_exc())
+    cpu_s = round(time.process_time() - started_s, 3)
+    return msgspec.structs.replace(outcome, number=trial.number, fork=trial.experiment.fork, cpu_s=cpu_s)
 
 
-def _simulated(trial: Trial, seed: int) -> Outcome:
-    from raftstorm.harness.simulation.coverage import (
-        Coverage,  # the node's code, which most commands do not need
-    )
+def _simulate(trial: Trial, seed: int) -> Outcome:
+    # The simulator must be imported after the node source is loaded.
+    from raftstorm.harness.simulation.coverage import Coverage
     from raftstorm.harness.simulation.simulate import simulate
 
     coverage = Coverage() if trial.coverage else None
@@ -116,37 +138,35 @@ def _simulated(trial: Trial, seed: int) -> Outcome:
         seed=seed,
         verdict=verdict,
         findings=first_findings(results, evidence_of(simulated, history)) if verdict is Verdict.INVALID else (),
-        reasons=tuple(f"{result.checker}: {result.reason}" for result in results if result.verdict is Verdict.UNKNOWN),
+        reasons=unknown_reasons(results),
         virtual_s=round(simulated.end / 1e9, 3),
         digest=simulated.digest,
-        faults=dict(_effective(history)),
+        faults=dict(_count_effective_faults(history)),
         states=tuple((state, round(at / 1e9, 6)) for state, at in coverage.fingerprints()) if coverage else (),
     )
 
 
+def unknown_reasons(results: Iterable[Result]) -> tuple[str, ...]:
+    return tuple(f"{result.checker}: {result.reason}" for result in results if result.verdict is Verdict.UNKNOWN)
+
+
 def first_findings(results: Iterable[Result], evidence: Evidence | None = None) -> tuple[Finding, ...]:
-    """The first of each failure, of an invalid run. Without the evidence, causes are not looked for, and only the
-    simulator names rules."""
+    """Return the findings of an invalid run. Root causes are only searched for if `evidence` is given."""
     verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
     return findings_in(verdict if evidence is None else with_causes(verdict, evidence))
 
 
 def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
-    """The same, from the object of verdict.json."""
-    return _firsts(
-        Finding(anomaly["checker"], anomaly["kind"], anomaly["text"], anomaly.get("details", {}).get("rule") or rule)
-        for anomaly, rule in with_rules(verdict)
-    )
+    """Return the findings in the content of a verdict.json."""
+    findings = []
+    for observed in flatten_groups(failure_groups({}, verdict)):
+        signature = observed.failure
+        checker = ": ".join(filter(None, (signature.workload, signature.checker)))
+        findings.append(Finding(checker, signature.kind, observed.text, signature.rule, observed.group))
+    return tuple(findings)
 
 
-def _firsts(found: Iterable[Finding]) -> tuple[Finding, ...]:
-    firsts: dict[Failure, Finding] = {}
-    for one in found:
-        firsts.setdefault(one.failure, one)
-    return tuple(firsts.values())
-
-
-def _effective(history: History) -> Counter[str]:
+def _count_effective_faults(history: History) -> Counter[str]:
     return Counter(
         event.f
         for event in history.nemesis
@@ -154,6 +174,27 @@ def _effective(history: History) -> Counter[str]:
     )
 
 
-def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:
-    """The command that repeats the run and stores it."""
-    return shlex.join(["raftstorm", "run", *to_flags(experiment, (*OWN, *left_out))])
+def store_simulation(plan: Plan, path: Path) -> str:
+    """Repeat a simulation into a new run directory, check it, and return its digest. Raises StoreError."""
+    from raftstorm.harness.simulation.record import record
+
+    folder = create(path.parent, path.name)
+    simulated = record(plan, folder, command=run_command(plan.experiment))
+    check_run(folder)
+    return simulated.digest
+
+
+def load_simulation_plan(folder: RunFolder) -> Plan:
+    """Rebuild the plan of a stored simulated run, with the schedule in its directory. Raises BadInput."""
+    run = folder.run()
+    simulation = run.get("simulation")
+    if simulation is None:
+        raise BadInput(f"{folder.name} ran on real nodes: only simulated runs (--cluster sim) can be repeated exactly.")
+    if isinstance(simulation, dict) and simulation.get("by_hand"):
+        raise BadInput(f"{folder.name} was an interactive run: open it with `raftstorm live {folder.name}` instead.")
+    if not isinstance(simulation, dict) or "asked" not in simulation:
+        raise BadInput(f"run.json of {folder.name} does not contain the options needed to repeat the run.")
+    experiment = stored_experiment(run | {"options": simulation["asked"]})
+    if experiment.schedule is not None:
+        experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
+    return create_plan(experiment, read_schedule(experiment))

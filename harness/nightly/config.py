@@ -1,19 +1,4 @@
-"""The night file: TOML, read whole and checked before anything runs.
-
-budget = "6h"
-seeds = 8
-keep = { failing = "90d", valid = "numbers" }
-expected = ["etcd: lock held twice"]
-notify = "mail -s night team@example.org"
-
-[[cell]]                                      # any option of `raftstorm run`
-name = "reads"
-workload = ["register", "bank"]
-nemesis = [["partition", "kill"], ["clock"]]
-
-[canary]
-bug = "read-without-confirming"
-"""
+"""Read and validate a nightly configuration before anything runs. docs/guides/nightly.md describes the format."""
 
 from __future__ import annotations
 
@@ -22,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -30,7 +15,7 @@ from raftstorm.checkers.wording import plainly
 from raftstorm.harness.batch import durations
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import check_names
-from raftstorm.harness.nightly.matrix import Cell, expand_cells
+from raftstorm.harness.nightly.matrix import Cell, expand_cells, min_duration_s
 from raftstorm.harness.run.config.experiment import OPTION_NAMES
 from raftstorm.harness.toml_file import TomlFile, ended, read_toml
 
@@ -38,7 +23,7 @@ T = TypeVar("T")
 
 CANARY: Final = "canary"
 CANARY_RUNS: Final = 50
-"""At most, in virtual time: the simulator finds most bugs within a few."""
+"""The default limit on simulated canary runs. Most bugs are found within a few."""
 REAL_CANARY_RUNS: Final = 3
 NUMBERS: Final = "numbers"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,59}")
@@ -46,7 +31,7 @@ _QUOTED: Final = re.compile(r"'([^']+)'|--([a-z][a-z-]*)")
 
 
 class Retention(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """For how long the folders of runs stay; "numbers": what the journal says of them is enough."""
+    """How long run directories are kept. The value "numbers" keeps only the journal entry."""
 
     failing: str = "90d"
     valid: str = NUMBERS
@@ -58,21 +43,20 @@ class Retention(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Settings(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
-    """What stands above the tables."""
+    """The top-level keys of the configuration."""
 
     budget: str | None = None
-    """None: until all runs are made."""
     seeds: int = 8
-    """Runs of each cell that does not say how many."""
+    """The number of runs for cells that do not set `runs`."""
     keep: Retention = Retention()
     expected: tuple[str, ...] = ()
-    """Failures that are known, and no reason to be red."""
+    """Patterns for known failures, which do not make the result red."""
     notify: str | None = None
-    """A command that gets the summary."""
+    """A shell command that receives the summary on stdin."""
 
     def __post_init__(self) -> None:
         if self.seeds < 1:
-            raise ValueError(f"'seeds' takes 1 or more, not {self.seeds}")
+            raise ValueError(f"'seeds' must be at least 1, not {self.seeds}")
         if self.budget is not None:
             durations.parse_duration(self.budget)
 
@@ -90,86 +74,82 @@ class NightlyConfig:
     text: str
     settings: Settings
     cells: tuple[Cell, ...]
-    """The canary's, where there is one, comes first."""
+    """All cells, starting with the canary if there is one."""
 
 
 def read_config(path: str, folder: Path | None = None) -> NightlyConfig:
-    """`folder`: what paths in it are relative to; None: its own. Raises BadInput, with the line, and CannotRun."""
-    file = read_toml("The night file", path)
+    """Read a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput."""
+    file = read_toml("The nightly configuration", path)
     folder = Path(path).parent if folder is None else folder
-    settings = _settled(file, "", 0, lambda: _settings(file.content))
+    settings = _with_location(file, "", 0, lambda: _read_settings(file.content))
     tables = file.tables("cell")
     if not tables:
-        raise BadInput(f"{file} has no cells: it takes a [[cell]] table for each experiment, with a 'name'.")
-    found, names = [*_canary(file, folder)], {CANARY}
+        raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
+    cells, names = [*_read_canary(file, folder)], {CANARY}
     for number, table in enumerate(tables):
-        found += _settled(file, "[[cell]]", number, partial(_cells, table, names, folder, settings))
+        cells += _with_location(file, "[[cell]]", number, partial(_read_cells, table, names, folder, settings))
         names.add(table["name"])
-    _settled(file, "", 0, lambda: check_budget(found, settings.budget_s))
-    return NightlyConfig(path, file.text, settings, tuple(found))
+    _with_location(file, "", 0, lambda: check_budget(cells, settings.budget_s))
+    return NightlyConfig(path, file.text, settings, tuple(cells))
 
 
 def check_budget(cells: Sequence[Cell], budget_s: float | None) -> None:
-    """Raises BadInput where it has no room for a single run of some cell."""
-    longest = max(cells, key=lambda cell: cell.least_s)
-    if budget_s is not None and budget_s < longest.least_s:
+    """Raise BadInput if some cell cannot complete a single run within the budget."""
+    longest = max(cells, key=lambda cell: min_duration_s(cell.experiment))
+    if budget_s is not None and budget_s < (needed_s := min_duration_s(longest.experiment)):
         raise BadInput(
-            f"a 'budget' of {durations.format_duration(budget_s)} is too short for one run of {longest.name}, which takes "
-            f"{durations.format_duration(longest.least_s)} and more"
+            f"a 'budget' of {durations.format_duration(budget_s)} is too short for one run of {longest.name}, "
+            f"which takes at least {durations.format_duration(needed_s)}"
         )
 
 
-def _settings(content: Mapping[str, Any]) -> Settings:
+def _read_settings(content: Mapping[str, Any]) -> Settings:
     given = {name: value for name, value in content.items() if name not in ("cell", CANARY)}
-    check_names(given, [*SETTINGS, "cell", CANARY], "a night")
+    check_names(given, [*SETTINGS, "cell", CANARY], "the top level")
     return msgspec.convert(given, Settings)
 
 
-def _cells(table: Mapping[str, Any], taken: Set[str], folder: Path, settings: Settings) -> list[Cell]:
+def _read_cells(table: Mapping[str, Any], used_names: Set[str], folder: Path, settings: Settings) -> list[Cell]:
     check_names(table, OPTION_NAMES, "a cell")
     name = table.get("name")
     if name is None:
-        _refuse("it has no 'name', by which its failures are known again")
+        raise BadInput("a cell needs a 'name', which identifies it across nightly runs")
     if not isinstance(name, str) or not _NAME.fullmatch(name):
-        _refuse(f"a cell's 'name' takes letters, digits, dots, dashes and underscores, not {name!r}")
-    if name in taken:
-        _refuse(f"the 'name' {name!r} is another one's already")
+        raise BadInput(f"a cell's 'name' may only have letters, digits, dots, dashes and underscores, not {name!r}")
+    if name in used_names:
+        raise BadInput(f"the 'name' {name!r} is already in use")
     options = {option: value for option, value in table.items() if option != "name"}
     return [*expand_cells(name, options, folder, settings.seeds)]
 
 
-def _canary(file: TomlFile, folder: Path) -> Iterator[Cell]:
-    """In virtual time unless it says otherwise: there it costs least, and finds every bug."""
+def _read_canary(file: TomlFile, folder: Path) -> Iterator[Cell]:
+    """Yield the canary's cells. They default to the simulator, which is the cheapest backend and can find every bug."""
     table = file.content.get(CANARY)
     if table is None:
         return
 
     def read() -> list[Cell]:
         if not isinstance(table, dict) or "bug" not in table:
-            _refuse("the canary takes a 'bug' that must be found: `raftstorm bugs` lists them")
+            raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
         check_names(table, [name for name in OPTION_NAMES if name != "name"], "the canary")
         options = {"cluster": "sim", **table}
         runs = CANARY_RUNS if options["cluster"] == "sim" else REAL_CANARY_RUNS
         return [*expand_cells(CANARY, options, folder, runs, canary=True)]
 
-    yield from _settled(file, f"[{CANARY}]", 0, read)
+    yield from _with_location(file, f"[{CANARY}]", 0, read)
 
 
-def _settled(file: TomlFile, header: str, number: int, read: Callable[[], T]) -> T:
-    """What `read` reads of a table; its errors get the line. Raises BadInput."""
+def _with_location(file: TomlFile, header: str, number: int, read: Callable[[], T]) -> T:
+    """Call `read`, adding the table and line number to any validation error."""
     try:
         return read()
     except msgspec.ValidationError as error:
-        why = plainly(error).split(" - at ")[0]
+        reason = plainly(error).split(" - at ")[0]
     except BadInput as error:
-        why = str(error)
-    named = [word for pair in _QUOTED.findall(why) for word in pair if word]
-    place = f"{header} {number + 1}" if header.startswith("[[") else header
-    where = f"{place}{file.place_of(header, number, named)}".strip()
+        reason = str(error)
+    keys = [word for pair in _QUOTED.findall(reason) for word in pair if word]
+    table = f"{header} {number + 1}" if header.startswith("[[") else header
+    location = f"{table}{file.place_of(header, number, keys)}".strip()
     if not header:
-        where = where.strip("()")
-    raise BadInput(f"{file} does not fit at {where}: {why[0].lower()}{ended(why[1:])}")
-
-
-def _refuse(why: str) -> NoReturn:
-    raise BadInput(why)
+        location = location.strip("()")
+    raise BadInput(f"{file} is invalid at {location}: {reason[0].lower()}{ended(reason[1:])}")

@@ -1,36 +1,69 @@
-"""The sources of a node as they were at an earlier commit."""
+"""Read earlier versions of a node's source from git, without touching the user's working tree."""
 
 from __future__ import annotations
 
 import io
 import subprocess
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
-GIT_S: Final = 30.0
+from raftstorm.harness import plugins
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.system import traits
+from raftstorm.results.nightly.versions import is_commit_id
+
+GIT_TIMEOUT_S: Final = 30.0
 
 
-def export_commit(folder: Path, commit: str, into: Path) -> Path | None:
-    """Copies what git has of `folder` at that commit; None where it has nothing. `into` is made anew, or is there from
-    an earlier session."""
-    if into.is_dir():
-        return into
-    folder = folder.resolve()
-    try:
-        top = Path(_git(folder, "rev-parse", "--show-toplevel").decode().strip())
-        packed = _git(top, "archive", "--format=tar", f"{commit}:{folder.relative_to(top).as_posix()}")
-        unpacked = into.with_suffix(".part")
-        with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
-            # Debian 12's Python has no filters. The archive is git's own, of sources that are about to be run.
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)
-            archive.extractall(unpacked)
-        unpacked.rename(into)
-    except (OSError, ValueError, tarfile.TarError, subprocess.SubprocessError):
+def source_directory(experiment: Experiment) -> Path | None:
+    """Return the directory from which the tested node runs, if it runs from source."""
+    source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
+    return None if source is None else Path(source)
+
+
+@contextmanager
+def temporary_checkout(source: Path, commit: str) -> Iterator[Path | None]:
+    """Export the directory `source` as of `commit`. Yields None if git does not have it."""
+    with TemporaryDirectory(prefix="raftstorm-checkout-") as folder:
+        yield export_commit(source, commit, Path(folder))
+
+
+def export_commit(source: Path, commit: str, target: Path) -> Path | None:
+    if not is_commit_id(commit):
         return None
-    return into
+    try:
+        with tarfile.open(fileobj=io.BytesIO(_git(source, "archive", "--format=tar", commit))) as archive:
+            # Debian 12's Python has no extraction filters. Git wrote the archive, from code that is about to be run.
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
+            archive.extractall(target)
+    except (OSError, tarfile.TarError, subprocess.SubprocessError):
+        return None
+    return target
+
+
+def changing_commits(source: Path, good: str, bad: str) -> dict[str, str]:
+    """Map the first-parent commits in good..bad that change `source` to their subjects, oldest first.
+
+    The result is empty if git lacks either commit, or if `good` is not an ancestor of `bad`.
+    """
+    if not (is_commit_id(good) and is_commit_id(bad)):
+        return {}
+    try:
+        _git(source, "merge-base", "--is-ancestor", good, bad)
+        output = _git(
+            source, "rev-list", "--first-parent", "--reverse", "--pretty=oneline", f"{good}..{bad}", "--", "."
+        )
+    except (OSError, subprocess.SubprocessError):
+        return {}
+    return dict(line.decode("utf-8", "replace").partition(" ")[::2] for line in output.split(b"\n") if line)
 
 
 def _git(folder: Path, *arguments: str) -> bytes:
     command = ["git", "-C", str(folder), *arguments]
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_S, check=True).stdout
+    return subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_TIMEOUT_S, check=True
+    ).stdout

@@ -1,8 +1,7 @@
-"""Cells of a night: the same experiment with many seeds. One table of the night file makes several where its workloads
-or faults are lists: each with each.
+"""Expand a [[cell]] table into one cell per combination of its workloads and faults.
 
-A cell's name is what its runs are known by from night to night: NAME, then its workloads where the table has several
-choices of them, then its faults likewise: reads/register+bank/partition+kill.
+A cell is one experiment that runs with many seeds. Its name identifies it across nightly runs, and consists of the
+table's name and the choices that vary, as in reads/register+bank/partition+kill.
 """
 
 from __future__ import annotations
@@ -13,91 +12,115 @@ from itertools import product
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
+from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.exploring.trial import DEFAULTS
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
+from raftstorm.harness.system import traits
 
-MATRIX: Final = ("workload", "nemesis")
-PATHS: Final = ("schedule", "inventory", "node-source", "server")
-"""Options that name files of the user's."""
-OWN: Final[Mapping[str, str]] = {
-    "results": "a night keeps its runs in its own folder",
-    "keep": "nobody is there at night who would look at a cluster that stays up",
-    "steered": "nobody is there at night who would steer",
-    "unattended": "it is for runs that somebody steers",
-    "opens": "it is for runs that somebody steers",
+MATRIX_OPTIONS: Final = ("workload", "nemesis")
+PATH_OPTIONS: Final = ("schedule", "inventory", "node-source", "server", "compose")
+"""Options whose values are relative to the configuration file."""
+UNSUPPORTED_OPTIONS: Final[Mapping[str, str]] = {
+    "results": "runs are stored in the nightly result directory",
+    "keep": "unattended runs must not leave clusters behind",
+    **dict.fromkeys(("steered", "unattended", "opens"), "it only applies to interactive runs"),
 }
-"""Options of a run that a cell cannot have, and why."""
-
-SIMULATED_S: Final = 1.0
+MIN_SIMULATION_S: Final = 1.0
 
 
 @dataclass(frozen=True)
 class Cell:
-    """`experiment`: read and checked, without a seed and a name. `first_seed`: where somebody chose the seeds."""
-
     name: str
     experiment: Experiment
     script: Script | None
     runs: int
     first_seed: int | None = None
     canary: bool = False
-
-    @property
-    def least_s(self) -> float:
-        return min_duration_s(self.experiment)
+    source_error: str | None = None
+    """Why the node source does not load. This is a failure of the tested commit, not a configuration error."""
 
 
 def min_duration_s(experiment: Experiment) -> float:
-    """How long a run of it takes at least, by the clock on the wall."""
-    return SIMULATED_S if experiment.cluster == "sim" else experiment.time_limit
+    """Return a lower bound for the wall-clock time of one run."""
+    return MIN_SIMULATION_S if experiment.cluster == "sim" else experiment.time_limit
 
 
 def expand_cells(
     name: str, table: Mapping[str, Any], folder: Path, runs: int, *, canary: bool = False
 ) -> Iterator[Cell]:
-    """Of a table without its name. `folder`: the file's. `runs`: where the table does not say how many. Raises BadInput
-    and CannotRun."""
-    choices = {option: _choices(option, table[option]) for option in MATRIX if option in table}
-    for chosen in product(*choices.values()):
-        picked = dict(zip(choices, chosen, strict=True))
-        varied = ["+".join(value) for option, value in picked.items() if len(choices[option]) > 1]
-        yield _cell("/".join([name, *varied]), {**table, **picked}, folder, runs, canary)
+    """Yield the cells of a table. Paths are relative to `folder`, and `runs` is the default number of runs."""
+    choices = {option: _parse_choices(option, table[option]) for option in MATRIX_OPTIONS if option in table}
+    for combination in product(*choices.values()):
+        selected = dict(zip(choices, combination, strict=True))
+        varied = ["+".join(value) for option, value in selected.items() if len(choices[option]) > 1]
+        yield _create_cell("/".join([name, *varied]), {"runs": runs, **table, **selected}, folder, canary)
 
 
-def _choices(option: str, value: Any) -> list[list[str]]:
-    """Each is what `raftstorm run` takes for this option. Raises BadInput."""
-    listed = value if isinstance(value, list) else [value]
-    if not listed:
-        raise BadInput(f"{option!r} is an empty list, so that there is nothing to run")
-    choices = [_together(option, one) for one in listed]
-    if twice := next((one for one in choices if choices.count(one) > 1), None):
-        raise BadInput(f"{option!r} has {'+'.join(twice)!r} twice")
+def _parse_choices(option: str, value: Any) -> list[list[str]]:
+    items = value if isinstance(value, list) else [value]
+    if not items:
+        raise BadInput(f"{option!r} must not be an empty list")
+    choices = [_parse_names(option, item) for item in items]
+    if duplicate := next((choice for choice in choices if choices.count(choice) > 1), None):
+        raise BadInput(f"{option!r} lists {'+'.join(duplicate)!r} twice")
     return choices
 
 
-def _together(option: str, value: Any) -> list[str]:
+def _parse_names(option: str, value: Any) -> list[str]:
     names = [part.strip() for part in value.split(",")] if isinstance(value, str) else value
     if not isinstance(names, list) or not names or not all(isinstance(name, str) and name for name in names):
-        raise BadInput(f"{option!r} takes names, lists of names that come together, or a list of these")
+        raise BadInput(f"{option!r} must be a name, or a list of names and lists of names")
     return names
 
 
-def _cell(name: str, options: Mapping[str, Any], folder: Path, runs: int, canary: bool) -> Cell:
-    """Raises BadInput and CannotRun."""
-    if taken := next((option for option in options if option in OWN), None):
-        raise BadInput(f"{taken!r} cannot be chosen: {OWN[taken]}")
-    given = {option: _below(folder, value) if option in PATHS else value for option, value in options.items()}
-    seed, asked = given.pop("seed", None), given.pop("runs", runs)
-    for option, value, least in (("seed", seed, 0), ("runs", asked, 1)):
-        if value is not None and (not isinstance(value, int) or isinstance(value, bool) or value < least):
-            raise BadInput(f"{option!r} takes a whole number from {least} on, not {value!r}")
-    simulated = given.get("cluster") == "sim"
-    plan, _ = prepare_plan({**(DEFAULTS if simulated else {}), **given})
-    return Cell(name, plan.experiment, plan.script, asked, seed, canary)
+def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool) -> Cell:
+    if unsupported := next((option for option in table if option in UNSUPPORTED_OPTIONS), None):
+        raise BadInput(f"{unsupported!r} is not allowed in a cell: {UNSUPPORTED_OPTIONS[unsupported]}")
+    options = dict(DEFAULTS) if table.get("cluster") == "sim" else {}
+    options |= {option: _resolve_path(folder, option, value) for option, value in table.items()}
+    seed, runs = options.pop("seed", None), options.pop("runs")
+    for option, value, minimum in (("seed", seed, 0), ("runs", runs, 1)):
+        if value is not None and (not isinstance(value, int) or isinstance(value, bool) or value < minimum):
+            raise BadInput(f"{option!r} must be an integer of at least {minimum}, not {value!r}")
+    try:
+        plan, _ = prepare_plan(options)
+    except BadInput:
+        if (source_error := _source_error(options)) is None:
+            raise
+        plan, _ = prepare_plan(_without(options, "node-source", "bug"))
+        experiment = msgspec.structs.replace(
+            plan.experiment, node_source=options["node-source"], bug=options.get("bug")
+        )
+        return Cell(name, experiment, plan.script, runs, seed, canary, source_error)
+    return Cell(name, plan.experiment, plan.script, runs, seed, canary)
 
 
-def _below(folder: Path, value: Any) -> Any:
-    return str(folder / Path(value).expanduser()) if isinstance(value, str) else value
+def _source_error(options: Mapping[str, Any]) -> str | None:
+    """Return why the node source does not load, if it exists. Raises BadInput if other options are invalid."""
+    source = options.get("node-source")
+    if not isinstance(source, str) or not Path(source).is_dir():
+        return None
+    plan, _ = prepare_plan(_without(options, "node-source", "bug"))
+    system = plugins.load("system", plan.experiment.system)
+    if traits(system).source_directory is None:
+        return None
+    try:
+        plan, _ = prepare_plan(_without(options, "bug"))
+        system.bugs(plan.experiment.system_options)
+    except BadInput as error:
+        return str(error)
+    return None
+
+
+def _without(options: Mapping[str, Any], *names: str) -> dict[str, Any]:
+    return {name: value for name, value in options.items() if name not in names}
+
+
+def _resolve_path(folder: Path, option: str, value: Any) -> Any:
+    is_path = isinstance(value, str) and (option in PATH_OPTIONS or (option == "system" and value.endswith(".py")))
+    return str(folder / Path(value).expanduser()) if is_path else value

@@ -1,22 +1,22 @@
-"""Tells somebody what became of the night, by a command of theirs."""
+"""Pass the nightly summary to the user's notification command."""
 
 from __future__ import annotations
 
 import subprocess
 from typing import Final
 
-MOST_S: Final = 60
+TIMEOUT_S: Final = 60
 
 
 def notify(command: str, summary: str) -> str | None:
-    """Gives it the summary on its standard input. A sentence where that did not work: the night is what it is."""
+    """Run the command with the summary on stdin. Returns a warning if it fails, which does not affect the verdict."""
     try:
-        done = subprocess.run(command, shell=True, input=summary.encode(), capture_output=True, timeout=MOST_S)
+        process = subprocess.run(command, shell=True, input=summary.encode(), capture_output=True, timeout=TIMEOUT_S)
     except subprocess.TimeoutExpired:
-        return f"notify: {command!r} did not end within {MOST_S} s"
+        return f"notify: {command!r} timed out after {TIMEOUT_S} s"
     except OSError as error:
         return f"notify: {command!r} could not be started: {error.strerror}"
-    if done.returncode:
-        said = done.stderr.decode("utf-8", "replace").strip().splitlines()
-        return f"notify: {command!r} ended with exit code {done.returncode}" + (f": {said[-1]}" if said else "")
+    if process.returncode:
+        lines = process.stderr.decode("utf-8", "replace").strip().splitlines()
+        return f"notify: {command!r} exited with code {process.returncode}" + (f": {lines[-1]}" if lines else "")
     return None

@@ -1,98 +1,68 @@
-"""Where a cell looks slower than with the version before, that one and tonight's run in turn, with the same seeds.
+"""Confirm a suspected performance regression by alternating runs of the old and new commit with the same seeds.
 
-Figures of different nights differ too much to be compared (results/nightly/regressions.py, which decides by these
-pairs). A version whose sources are not to be had makes no pairs, and nothing is said of it.
+results/nightly/regressions.py evaluates the pairs. If git does not have the old source, no regression is reported.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
-from raftstorm.harness import plugins
-from raftstorm.harness.exploring.search_store import Lines
-from raftstorm.harness.nightly.git_checkout import export_commit
+from raftstorm.harness.batch.journal import Journal
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.nightly.git_checkout import source_directory, temporary_checkout
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.runners import Crews
-from raftstorm.harness.nightly.scheduler import result
-from raftstorm.harness.system import traits
+from raftstorm.harness.nightly.runners import Runners
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
-from raftstorm.results.nightly.reader import PAIRS, NightlyResult, read_result, read_results
+from raftstorm.results.nightly.reader import PAIRS, NightlyResult
 from raftstorm.results.nightly.regressions import suspected_regressions
-from raftstorm.results.nightly.versions import version_key
 
-MOST: Final = 8
-"""Pairs for each cell: five would be enough for a clear case."""
-SOURCES: Final = "sources"
-
-
-@dataclass(frozen=True)
-class Doubt:
-    """A cell that looks slower. `sources`: those of the version before."""
-
-    runs: Sequence[PlannedRun]
-    sources: Path
-    old: Revision
-    new: Revision
+MAX_PAIRS: Final = 12
+"""The significance level is divided among all suspected metrics, so the minimum of five pairs is rarely enough."""
 
 
 def run_pairs(
-    folder: Path,
-    earlier: Sequence[Path],
-    runs: Sequence[PlannedRun],
-    left_s: Callable[[], float],
-    stopping: Callable[[], bool],
-    told: Callable[[str], object],
-    crews: Crews,
+    result: NightlyResult,
+    earlier: Sequence[NightlyResult],
+    planned: Sequence[PlannedRun],
+    runners: Runners,
+    progress: BatchProgress,
 ) -> None:
-    """`folder`: the night's. `runs`: all that were planned. As many pairs as there is time for; what an earlier session
-    has made is not made again."""
-    pairs = Lines(folder / PAIRS)
-    pairs.mend()
-    doubts = [*_doubts(read_result(folder), read_results(earlier), runs, folder)]
-    done = {(one.cell, one.seed, version_key(one.tested)) for one in pairs.read(JournalEntry)}
-    for doubt in doubts:
-        told(f"{doubt.runs[0].cell} looks slower than before: comparing both versions in turn")
-        with crews.simulating(frozenset()) if doubt.runs[0].is_simulated else crews.real(False) as crew:
-            for run, tested in _in_turn(doubt):
-                if stopping() or left_s() < min_duration_s(run.experiment):
+    """Run as many pairs as time allows, skipping runs that an earlier session has finished."""
+    finished = {(entry.cell, entry.seed, entry.tested.commit, entry.tested.clean) for entry in result.pairs}
+    for cell, metrics in suspected_regressions(result, earlier).items():
+        runs = _select_runs(result, [run for run in planned if run.cell == cell], metrics)
+        old = [run.tested for each in earlier for run in each.conclusive if run.cell == cell and run.figures][-1]
+        source = source_directory(runs[0].experiment) if runs else None
+        if source is None or old.commit is None or old.clean is False:
+            continue
+        progress.begin(f"comparing the performance of {cell} with {old.commit[:7]}")
+        with (
+            temporary_checkout(source, old.commit) as checkout,
+            Journal[JournalEntry](result.folder / PAIRS, JournalEntry) as journal,
+        ):
+            for run in _alternate(runs, old, checkout) if checkout else ():
+                if progress.interrupted() or progress.time_left_s() < min_duration_s(run.experiment):
                     return
-                if (run.cell, run.seed, version_key(tested)) in done:
-                    continue
-                ended = result(run, crew.begin(run), crew)
-                pairs.add(msgspec.structs.replace(ended, tested=tested, run=None))
+                if (cell, run.seed, run.tested.commit, run.tested.clean) not in finished:
+                    [(_, entry)] = runners.run([run], simulated=run.is_simulated)
+                    journal.append(entry)
 
 
-def _doubts(
-    tonight: NightlyResult, earlier: Sequence[NightlyResult], runs: Sequence[PlannedRun], folder: Path
-) -> Iterator[Doubt]:
-    for cell in suspected_regressions(tonight, earlier):
-        own = [run for run in runs if run.cell == cell and not run.canary]
-        old = next(run.tested for night in reversed(earlier) for run in reversed(night.judged) if run.cell == cell)
-        new = next(run.tested for run in tonight.judged if run.cell == cell)
-        if not own or old.commit is None or old.clean is False:
-            continue
-        experiment = own[0].experiment
-        source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
-        if source is None:
-            continue
-        (folder / SOURCES).mkdir(exist_ok=True)
-        place = folder / SOURCES / old.commit
-        sources = export_commit(Path(source), old.commit, place)
-        if sources is not None:
-            yield Doubt(own[:MOST], sources, old, new)
+def _select_runs(result: NightlyResult, runs: Sequence[PlannedRun], metrics: Sequence[str]) -> list[PlannedRun]:
+    """Prefer runs that measured the suspected metrics, since not every seed causes a failover. Add seeds if needed."""
+    measured = {(entry.cell, entry.number): len(entry.figures.keys() & metrics) for entry in result.conclusive}
+    ranked = sorted(runs, key=lambda run: -measured.get((run.cell, run.number), 0))
+    last_seed = max((run.seed for run in runs), default=0)
+    extra = [run.variant(str(n), seed=last_seed + n) for run in runs[:1] for n in range(1, MAX_PAIRS)]
+    return [*ranked, *extra][:MAX_PAIRS]
 
 
-def _in_turn(doubt: Doubt) -> Iterator[tuple[PlannedRun, Revision]]:
-    """Each pair in the other order than the one before: the second run finds a warmer machine."""
-    for number, run in enumerate(doubt.runs):
-        experiment = run.experiment
-        old = msgspec.structs.replace(experiment, name=f"{experiment.name}-old", node_source=str(doubt.sources))
-        new = msgspec.structs.replace(experiment, name=f"{experiment.name}-new")
-        both = [(replace(run, experiment=old), doubt.old), (replace(run, experiment=new), doubt.new)]
-        yield from both if number % 2 == 0 else reversed(both)
+def _alternate(runs: Sequence[PlannedRun], old: Revision, checkout: Path) -> Iterator[PlannedRun]:
+    """Swap the order within every other pair, because the second run finds the machine warmed up."""
+    for index, run in enumerate(runs):
+        pair = [replace(run.variant("old", node_source=str(checkout)), tested=old), run.variant("new")]
+        yield from reversed(pair) if index % 2 else pair

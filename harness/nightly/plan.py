@@ -1,39 +1,50 @@
-"""The runs of a night, in the order in which they are made: each cell has its first before any has its second, so that
-a night that ends early has looked everywhere."""
+"""Expand cells into seeded runs.
+
+Every cell gets its first run before any gets its second, so a session that ends early has still covered all cells.
+"""
 
 from __future__ import annotations
 
 import re
 import secrets
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
-from typing import Final, Self
+from typing import Any, Final, Self
 
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.trial import run_command
+from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.nightly.matrix import Cell
-from raftstorm.harness.nightly.seeds import seed_of
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.script import Script
+from raftstorm.harness.world.streams import stream
+from raftstorm.results.nightly.journal_entry import Revision
 
-MOST_NAME: Final = 50
-"""Characters of a cell's name in that of a run, which has 80."""
+MAX_CELL_NAME: Final = 50
+"""Run names are limited to 80 characters, so the cell name in them is truncated."""
 
 
 @dataclass(frozen=True)
 class PlannedRun:
-    """`experiment` has its seed, its name and the folder that it may be kept in. `before`: why this is another try."""
+    """One run of a cell. Its experiment has a seed, a name and a results directory."""
 
     cell: str
     number: int
     experiment: Experiment
     script: Script | None = None
     canary: bool = False
-    tries: int = 1
-    before: str | None = None
+    tested: Revision = field(default_factory=Revision)
+    source_error: str | None = None
+    retry_reason: str | None = None
+    """Why the first attempt was inconclusive, if this is the second."""
+    keep_failing: bool = False
+    keep_valid: bool = False
+    stored_failures: frozenset[tuple[str, ...]] = frozenset()
+    """The group keys of failures that already have a stored run. A simulation that shows no others is not stored."""
 
     @property
     def seed(self) -> int:
@@ -46,27 +57,23 @@ class PlannedRun:
 
     @property
     def folder(self) -> Path:
-        """If it is kept."""
         return Path(self.experiment.results) / str(self.experiment.name)
 
     @property
-    def kept(self) -> str:
-        """The same, from the night's folder."""
+    def relative_folder(self) -> str:
         return f"{self.folder.parent.name}/{self.folder.name}"
 
-    @property
-    def command(self) -> str:
-        """What makes it again."""
-        return run_command(self.experiment, () if self.is_simulated else ("swarm",))
+    def variant(self, suffix: str, **options: Any) -> Self:
+        """Return a copy with a distinct name and some experiment options replaced."""
+        name = f"{self.experiment.name}-{suffix}"
+        return replace(self, experiment=msgspec.structs.replace(self.experiment, name=name, **options))
 
-    def again(self, why: str) -> Self:
-        name = f"{self.experiment.name}-again"
-        experiment = msgspec.structs.replace(self.experiment, name=name)
-        return replace(self, experiment=experiment, tries=self.tries + 1, before=why)
+    def retry(self, reason: str) -> Self:
+        return replace(self.variant("again"), retry_reason=reason)
 
 
 class Shard(msgspec.Struct, frozen=True):
-    """One part of several, from 1."""
+    """One of several equal parts of the plan, numbered from 1."""
 
     part: int = 1
     of: int = 1
@@ -76,28 +83,35 @@ class Shard(msgspec.Struct, frozen=True):
 
 
 def parse_shard(text: str) -> Shard:
-    """Raises BadInput."""
     match = re.fullmatch(r"(\d{1,4})/(\d{1,4})", text.strip())
     shard = Shard(int(match[1]), int(match[2])) if match else Shard(0, 0)
     if not 1 <= shard.part <= shard.of:
-        raise BadInput(f"--shard takes a part of several, such as 2/4, not {text!r}.")
+        raise BadInput(f"--shard takes PART/TOTAL, such as 2/4, not {text!r}.")
     return shard
 
 
-def plan_runs(cells: Sequence[Cell], night_seed: int, shard: Shard, folder: Path) -> list[PlannedRun]:
-    """`folder`: for those that are kept. Every shard has a canary of its own."""
-    places = [(number, cell) for cell in cells for number in range(cell.runs) if not cell.canary]
-    places.sort(key=lambda place: place[0])  # stable: cells stay in their order
-    canary = [(number, cell) for cell in cells for number in range(cell.runs) if cell.canary]
+def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Path) -> list[PlannedRun]:
+    """Return the runs of one shard, to be stored in `folder`. Every shard runs the canary."""
+    # A run's name also names its cluster, and must not collide with one that a killed session left behind.
     session = secrets.token_hex(3)
-    return [
-        _run(cell, number, night_seed, folder, session) for number, cell in canary + places[shard.part - 1 :: shard.of]
-    ]
+    identify = cache(identify_system)
+
+    def create(cell: Cell, number: int) -> PlannedRun:
+        seed = seed_of(cell.name, number, nightly_seed) if cell.first_seed is None else cell.first_seed + number
+        name = f"{re.sub(r'[^A-Za-z0-9._-]', '-', cell.name)[:MAX_CELL_NAME]}-{number}-{session}"
+        experiment = msgspec.structs.replace(cell.experiment, seed=seed, runs=1, name=name, results=str(folder))
+        return PlannedRun(
+            cell.name, number, experiment, cell.script, cell.canary, identify(cell.experiment), cell.source_error
+        )
+
+    runs = [create(cell, number) for cell in cells for number in range(cell.runs)]
+    matrix = sorted((run for run in runs if not run.canary), key=lambda run: run.number)
+    return [run for run in runs if run.canary] + matrix[shard.part - 1 :: shard.of]
 
 
-def _run(cell: Cell, number: int, night_seed: int, folder: Path, session: str) -> PlannedRun:
-    """Its name is that of its cluster too: what a killed session left behind must not be in the way."""
-    seed = seed_of(cell.name, number, night_seed) if cell.first_seed is None else cell.first_seed + number
-    name = f"{re.sub(r'[^A-Za-z0-9._-]', '-', cell.name)[:MOST_NAME]}-{number}-{session}"
-    experiment = msgspec.structs.replace(cell.experiment, seed=seed, runs=1, name=name, results=str(folder))
-    return PlannedRun(cell.name, number, experiment, cell.script, cell.canary)
+def seed_of(cell: str, number: int, nightly_seed: int) -> int:
+    """Return a run's seed, which never depends on other cells or on the shard.
+
+    Odd-numbered runs use the same seed every night, so that results are comparable. The others get new seeds.
+    """
+    return stream(0 if number % 2 else nightly_seed, f"{cell}/{number}").randrange(MAX_SEED)

@@ -1,4 +1,4 @@
-"""A run on real nodes: a process of its own, with a time limit."""
+"""Execute one run on real nodes, as a `raftstorm run` child process with a timeout."""
 
 from __future__ import annotations
 
@@ -6,109 +6,112 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable
-from threading import Event
-from typing import IO, Any, Final
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness.batch.runner import IS_CANCELLED
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import RunResult, error_entry, verdict_entry
+from raftstorm.harness.nightly.run_result import RunResult, build_failure_entry, error_entry, verdict_entry
+from raftstorm.harness.node.bundle import python_files
 from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
-from raftstorm.results.report.values import mapping, plain
+from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder
 
-LOOK_S: Final = 0.05
-SPARE_S: Final = 900.0
-"""Beyond twice the main phase: a node image may have to be built, and checkers take their time."""
-ENDING_S: Final = 60.0
-"""For a run that was told to end."""
-AT_ONCE: Final = Event()
-"""Set: runs of this process that are under way end at once."""
-JUDGED: Final = (0, 1, 2)
-"""Exit codes that come with a verdict."""
+POLL_INTERVAL_S: Final = 0.05
+TIMEOUT_MARGIN_S: Final = 900.0
+"""Added to twice the main phase, for building the node image and for checking."""
+SHUTDOWN_TIMEOUT_S: Final = 60.0
+VERDICT_EXIT_CODES: Final = (0, 1, 2)
 
 
-def execute_real_run(
-    run: PlannedRun, tested: Revision, keeps_valid: bool, is_unwanted: Callable[[], bool] = AT_ONCE.is_set
-) -> RunResult:
-    """`keeps_valid`: whether its folder stays if it is valid. It ends at once when it `is_unwanted`."""
-    began_s = time.monotonic()
-    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as said:
-        code, lag_ms = _wait(_start(run, out, said), began_s + SPARE_S + 2 * run.experiment.time_limit, is_unwanted)
-        ended = _ended(run, tested, code, lag_ms, _read(out), _read(said))
-    if run.canary or (ended.came is Outcome.VALID and not keeps_valid):
+class ChildResult(NamedTuple):
+    exit_code: int | None
+    """None if the command was aborted."""
+    last_output: str
+    last_error: str
+    lag_ms: float
+
+
+def execute_real_run(run: PlannedRun) -> RunResult:
+    started_s = time.monotonic()
+    timeout_s = TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit
+    is_cancelled = IS_CANCELLED.get()
+    child = run_child(
+        ["run", *to_flags(run.experiment)], lambda: is_cancelled() or time.monotonic() - started_s > timeout_s
+    )
+    entry = (
+        error_entry(run, f"timed out after {timeout_s:.0f} s") if child.exit_code is None else _read_entry(run, child)
+    )
+    if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing) or entry.build_failed:
         shutil.rmtree(run.folder, ignore_errors=True)
-    kept = run.kept if run.folder.exists() else None
-    ended = msgspec.structs.replace(ended, run=kept, seconds=round(time.monotonic() - began_s, 3))
-    return RunResult(ended, lag_ms)
-
-
-def _start(run: PlannedRun, out: IO[bytes], said: IO[bytes]) -> subprocess.Popen[bytes]:
-    return subprocess.Popen(
-        [sys.executable, "-m", "raftstorm.harness.cli.child_process", "run", *to_flags(run.experiment), "--json"],
-        stdin=subprocess.DEVNULL,
-        stdout=out,
-        stderr=said,
-        start_new_session=True,  # Ctrl-C is for the night, which says when its runs end
+    stored = run.relative_folder if run.folder.exists() else None
+    return RunResult(
+        msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3)), child.lag_ms
     )
 
 
-def _wait(
-    process: subprocess.Popen[bytes], until_s: float, is_unwanted: Callable[[], bool]
-) -> tuple[int | None, float]:
-    """Its exit code, None where it took too long; and how late this process woke meanwhile."""
-    late_ms: list[float] = []
-    while process.poll() is None:
-        if is_unwanted() or time.monotonic() > until_s:
-            _end(process)
-            return None, _p99(late_ms)
-        slept_s = time.monotonic()
-        time.sleep(LOOK_S)
-        late_ms.append(1000 * (time.monotonic() - slept_s - LOOK_S))
-    return process.returncode, _p99(late_ms)
+def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
+    """Run a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
+    command = [sys.executable, "-m", "raftstorm.harness.cli.child_process", *arguments, "--json"]
+    lags_ms = [0.0]
+    with TemporaryFile() as stdout, TemporaryFile() as stderr:
+        # The new session keeps Ctrl-C away from the child: the parent decides when it stops.
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True
+        )
+        while (exit_code := process.poll()) is None:
+            if should_abort():
+                _abort(process)
+                break
+            wake_s = time.monotonic() + POLL_INTERVAL_S
+            time.sleep(POLL_INTERVAL_S)
+            lags_ms.append(1000 * (time.monotonic() - wake_s))
+        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), sorted(lags_ms)[int(0.99 * len(lags_ms))])
 
 
-def _p99(values: list[float]) -> float:
-    return sorted(values)[int(0.99 * len(values))] if values else 0.0
-
-
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """As Ctrl-C does it: twice is at once. A cluster that outlives even that is removed before the next run."""
+def _abort(process: subprocess.Popen[bytes]) -> None:
+    """Interrupt the child twice, then kill it. A cluster that survives this is removed before the next run."""
     for _ in range(2):
         process.send_signal(signal.SIGINT)
         time.sleep(1)
     try:
-        process.wait(ENDING_S)
+        process.wait(SHUTDOWN_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
 
 
-def _ended(run: PlannedRun, tested: Revision, code: int | None, lag_ms: float, out: str, said: str) -> JournalEntry:
-    if code is None:
-        return error_entry(run, f"it had not ended after {SPARE_S + 2 * run.experiment.time_limit:.0f} s", tested)
-    if code not in JUDGED:
-        return error_entry(run, (said.strip() or "it ended without a word").splitlines()[-1], tested)
+def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
+    if child.exit_code not in VERDICT_EXIT_CODES:
+        if run.experiment.node_source and (syntax_error := _find_syntax_error(Path(run.experiment.node_source))):
+            return build_failure_entry(run, syntax_error)
+        return error_entry(run, child.last_error or f"exited with code {child.exit_code} and no message")
     try:
-        verdict = msgspec.json.decode(out.strip().splitlines()[-1], type=dict[str, Any])
-        facts = RunFolder(run.folder).run()
-    except (IndexError, msgspec.MsgspecError, StoreError) as error:
-        return error_entry(run, f"its verdict cannot be read: {error}", tested)
-    told = mapping(facts.get("tested"))
-    return verdict_entry(
-        run,
-        verdict,
-        msgspec.convert(told, Revision) if told else tested,
-        lag_ms=lag_ms,
-        trouble=plain(facts.get("trouble") or "", 600),
-    )
+        verdict = msgspec.json.decode(child.last_output, type=dict[str, Any])
+        metadata = RunFolder(run.folder).run()
+        version = msgspec.convert(metadata.get("tested") or {}, Revision).version
+    except (msgspec.MsgspecError, StoreError) as error:
+        return error_entry(run, f"the verdict cannot be read: {error}")
+    entry = verdict_entry(run, verdict, lag_ms=child.lag_ms, error=plain(metadata.get("trouble") or "", 600))
+    return msgspec.structs.replace(entry, tested=msgspec.structs.replace(run.tested, version=version))
 
 
-def _read(file: IO[bytes]) -> str:
+def _find_syntax_error(source: Path) -> str | None:
+    for path, content in python_files(source).items():
+        try:
+            compile(content, path, "exec", dont_inherit=True)
+        except SyntaxError as error:
+            return f"The node source does not compile: {path}, line {error.lineno}: {error.msg}."
+    return None
+
+
+def _last_line(file: IO[bytes]) -> str:
     file.seek(0)
-    return file.read().decode("utf-8", "replace")
+    return file.read().decode("utf-8", "replace").strip().rpartition("\n")[2]

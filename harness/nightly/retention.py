@@ -1,4 +1,4 @@
-"""What stays of a night's run folders, and for how long. The journal stays in any case."""
+"""Delete run directories that are unfinished or have expired. Journals are never deleted."""
 
 from __future__ import annotations
 
@@ -8,42 +8,41 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import msgspec
-
-from raftstorm.harness.batch import durations
+from raftstorm.harness.batch.durations import parse_duration
+from raftstorm.harness.nightly import shrinking
 from raftstorm.harness.nightly.config import NUMBERS, Retention
-from raftstorm.harness.nightly.shrinking import FOLDER as SMALL
 from raftstorm.harness.nightly.store import RUNS
-from raftstorm.results.nightly.artifacts import FOLDER as FAILURES
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, decode_entries
-from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.errors import StoreError
+from raftstorm.results.nightly import artifacts
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.store import LATEST
 
 
-def remove_unfinished(folder: Path, ended: Sequence[JournalEntry]) -> None:
-    """Removes what killed sessions of a night left half done."""
-    kept = {Path(one.run).name for one in ended if one.run}
+def remove_unfinished(folder: Path, entries: Sequence[JournalEntry]) -> None:
+    """Delete the run directories that no journal entry refers to, such as those of a killed session."""
+    stored = {Path(entry.run).name for entry in entries if entry.run}
     for path in (folder / RUNS).glob("*"):
-        if path.is_dir() and not path.is_symlink() and path.name not in kept:
+        if path.is_dir() and not path.is_symlink() and path.name not in stored:
             shutil.rmtree(path, ignore_errors=True)
     latest = folder / RUNS / LATEST
     if latest.is_symlink() and not latest.exists():
         latest.unlink()
 
 
-def remove_expired(nights: Sequence[Path], keep: Retention, now: datetime | None = None) -> None:
-    """Removes the run folders of these nights whose time is over."""
-    for night in nights:
-        with suppress(OSError, msgspec.MsgspecError):  # what cannot be read is not ours to remove
-            ended = decode_entries((night / JOURNAL).read_bytes())
-            over = {Path(one.run).name for one in ended if one.run and _is_over(one, keep, now or datetime.now(UTC))}
-            for path in (path for folder in (RUNS, SMALL, FAILURES) for path in (night / folder).glob("*")):
-                if path.name in over:
+def remove_expired(folders: Sequence[Path], retention: Retention, now: datetime | None = None) -> None:
+    now = now or datetime.now(UTC)
+    for folder in folders:
+        with suppress(OSError, StoreError):  # an unreadable result is left alone
+            entries = read_entries(folder / JOURNAL, JournalEntry)
+            expired = {Path(entry.run).name for entry in entries if entry.run and _has_expired(entry, retention, now)}
+            for path in (
+                path for name in (RUNS, shrinking.FOLDER, artifacts.FOLDER) for path in (folder / name).glob("*")
+            ):
+                if path.name in expired:
                     shutil.rmtree(path, ignore_errors=True)
 
 
-def _is_over(ended: JournalEntry, keep: Retention, now: datetime) -> bool:
-    length = keep.valid if ended.came is Outcome.VALID else keep.failing
-    if length == NUMBERS:
-        return True
-    return now - datetime.fromisoformat(ended.ended) > timedelta(seconds=durations.parse_duration(length))
+def _has_expired(entry: JournalEntry, retention: Retention, now: datetime) -> bool:
+    period = retention.valid if entry.outcome is Outcome.VALID else retention.failing
+    return period == NUMBERS or now - datetime.fromisoformat(entry.ended) > timedelta(seconds=parse_duration(period))

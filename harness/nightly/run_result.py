@@ -1,4 +1,4 @@
-"""From a run that has ended to its line in the journal."""
+"""Convert the verdict of a run, or the error that prevented one, into a journal entry."""
 
 from __future__ import annotations
 
@@ -9,76 +9,75 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.results.availability import CHECKER as AVAILABILITY
-from raftstorm.results.failure import failures
+from raftstorm.results.failure import Failure, ObservedFailure, failure_groups, flatten_groups
 from raftstorm.results.figures import figures
-from raftstorm.results.nightly.journal_entry import JournalEntry, ObservedFailure, Outcome, Revision
+from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
 
 STARVED_MS: Final = 100.0
-"""A machine on which a process that slept wakes so much later (p99) is no place to measure times, and nodes that wait
-for a heartbeat are not at fault."""
-MOST_CHARACTERS: Final = 1200
+"""Above this scheduling lag, timings are meaningless and missed heartbeats are not the nodes' fault."""
+MAX_REASON_LENGTH: Final = 1200
 
 
 class RunResult(NamedTuple):
-    ended: JournalEntry
+    entry: JournalEntry
     lag_ms: float = 0.0
-    """How late a process woke that did nothing else while the run went on (p99)."""
+    """The 99th percentile of how late an idle process woke up during the run."""
 
 
-def verdict_entry(
-    run: PlannedRun, verdict: Mapping[str, Any], tested: Revision, *, lag_ms: float = 0.0, trouble: str = ""
-) -> JournalEntry:
-    """`verdict`: the object of verdict.json. `trouble`: what broke in raftstorm."""
-    came = _came(verdict, lag_ms, trouble)
-    found = failures({"options": {"system": tested.system}}, verdict)
+def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float = 0.0, error: str = "") -> JournalEntry:
+    """Create the entry for a checked run. `error` describes a harness error that occurred during it."""
+    starved = lag_ms > STARVED_MS
+    outcome = _classify(verdict, starved, error)
+    reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
+    if outcome not in (Outcome.VALID, Outcome.INVALID):
+        unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
+        reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
     return msgspec.structs.replace(
-        error_entry(run, trouble, tested),
-        came=came,
-        failures=tuple(ObservedFailure(failure, text) for failure, text in found),
-        reason=_reason(
-            run, None if came in (Outcome.VALID, Outcome.INVALID) else trouble or _why(verdict), lag_ms, came
-        ),
-        figures={} if lag_ms > STARVED_MS else figures(verdict),
+        _entry(run, outcome, *reasons),
+        failures=flatten_groups(failure_groups({"options": {"system": run.tested.system}}, verdict)),
+        figures={} if starved else figures(verdict),
     )
 
 
-def error_entry(run: PlannedRun, why: str, tested: Revision) -> JournalEntry:
-    """A run that has no verdict."""
+def error_entry(run: PlannedRun, reason: str) -> JournalEntry:
+    """Create the entry for a run that a harness error left without a verdict."""
+    return _entry(run, Outcome.HARNESS, reason)
+
+
+def build_failure_entry(run: PlannedRun, error: str) -> JournalEntry:
+    """Create the entry for a run whose node source does not load."""
+    if run.canary:  # an invalid outcome would count as finding the canary
+        return _entry(run, Outcome.UNKNOWN, error)
+    observed = ObservedFailure(Failure(run.tested.system, "", BUILD, "broken-node-source"), error, cause=error)
+    return msgspec.structs.replace(_entry(run, Outcome.INVALID), failures=(observed,))
+
+
+def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
+    retry = [f"first attempt: {run.retry_reason}"] if run.retry_reason else []
     return JournalEntry(
         cell=run.cell,
         number=run.number,
         seed=run.seed,
-        place=run.experiment.cluster,
-        came=Outcome.HARNESS,
-        tested=tested,
-        reason=_reason(run, why),
+        backend=run.experiment.cluster,
+        outcome=outcome,
+        tested=run.tested,
+        reason="; ".join([*reasons, *retry])[:MAX_REASON_LENGTH] or None,
         canary=run.canary,
-        tries=run.tries,
-        command=run.command,
+        tries=1 + len(retry),
+        command=run_command(run.experiment),
         ended=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
     )
 
 
-def _came(verdict: Mapping[str, Any], lag_ms: float, trouble: str) -> Outcome:
-    said = Verdict(verdict["verdict"])
-    late = lag_ms > STARVED_MS
-    if said is Verdict.INVALID:
-        only_times = all(anomaly.get("checker") == AVAILABILITY for anomaly in verdict["anomalies"])
-        return Outcome.STARVED if late and only_times else Outcome.INVALID
-    if said is Verdict.UNKNOWN:
-        return Outcome.STARVED if late else Outcome.HARNESS if trouble else Outcome.UNKNOWN
-    return Outcome.VALID
-
-
-def _why(verdict: Mapping[str, Any]) -> str:
-    reasons = [f"{one['checker']}: {one['reason']}" for one in verdict["checkers"] if one.get("reason")]
-    return "; ".join(reasons)
-
-
-def _reason(run: PlannedRun, why: str | None, lag_ms: float = 0.0, came: Outcome | None = None) -> str | None:
-    """With what made this another try: nothing of it is hidden."""
-    late = f"processes woke {lag_ms:.0f} ms late" if came is Outcome.STARVED else ""
-    before = f"tried before: {run.before}" if run.before else ""
-    return "; ".join(filter(None, (late, why, before)))[:MOST_CHARACTERS] or None
+def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:
+    match Verdict(verdict["verdict"]):
+        case Verdict.VALID:
+            return Outcome.VALID
+        case Verdict.INVALID:
+            only_timing = all(anomaly.get("checker") == AVAILABILITY for anomaly in verdict["anomalies"])
+            return Outcome.STARVED if starved and only_timing else Outcome.INVALID
+        case _:
+            return Outcome.STARVED if starved else Outcome.HARNESS if error else Outcome.UNKNOWN

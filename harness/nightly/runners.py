@@ -1,108 +1,76 @@
-"""Who makes runs: long-lived workers for virtual time, a process each for those on real nodes. Both are handed to an
-executor of the standard library, as functions of what can be sent to another machine."""
+"""Send planned runs to the batch runner for their backend, on this machine or on a Dask cluster."""
 
 from __future__ import annotations
 
-import os
-from abc import ABC, abstractmethod
-from collections.abc import Set
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
-from types import TracebackType
-from typing import Protocol, Self
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
 
-from raftstorm.harness.batch.local_executors import ProcessExecutor
-from raftstorm.harness.nightly.pace import Pace
+import msgspec
+
+from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.local_executors import ProcessExecutor, ThreadExecutor
+from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
+from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.real_run import AT_ONCE, execute_real_run
-from raftstorm.harness.nightly.run_result import RunResult
+from raftstorm.harness.nightly.real_run import execute_real_run
+from raftstorm.harness.nightly.run_result import RunResult, build_failure_entry, error_entry
 from raftstorm.harness.nightly.simulated_run import simulate_run
-from raftstorm.harness.run.provenance import identify_system
-from raftstorm.results.failure import Failure
-from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.journal_entry import JournalEntry
+
+if TYPE_CHECKING:
+    from raftstorm.harness.batch.dask.executor import DaskCluster
+
+LOW_LAG_MS: Final = 10.0
+HIGH_LAG_MS: Final = 30.0
 
 
-class Crew(ABC):
-    """A context manager. `width`: how many runs go beside each other."""
+class Runners:
+    """Simulations use every CPU. Real runs start at one per machine, because nodes look slow on an overloaded one."""
 
-    def __init__(self, executor: Executor, width: int) -> None:
-        self.width = width
-        self._executor = executor
-        self._tested: dict[tuple[str, str | None], Revision] = {}
+    def __init__(self, simulated: Executor, real: Executor, tick: Callable[[], object]) -> None:
+        self._simulated = BatchRunner(simulated, simulate_run, _handle_error)
+        self._real = BatchRunner(real, execute_real_run, _handle_error)
+        self._real.concurrency = real.machines
+        self._real_executor = real
+        self._tick = tick
 
-    def __enter__(self) -> Self:
-        return self
+    def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+        for run, result in (self._simulated if simulated else self._real).run(runs, self._tick):
+            if not simulated:
+                self._adapt_concurrency(result.lag_ms)
+            yield run, with_local_paths(run, result.entry)
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._executor.shutdown(cancel_futures=True)
-
-    @abstractmethod
-    def begin(self, run: PlannedRun) -> Future[RunResult]: ...
-
-    def learn(self, made: RunResult) -> None:  # noqa: B027 - most have nothing to learn
-        """From a run that has ended."""
-
-    def tested(self, run: PlannedRun) -> Revision:
-        """What is under test in all runs of this session with these sources."""
-        experiment = run.experiment
-        key = (experiment.system, experiment.node_source)
-        if key not in self._tested:
-            self._tested[key] = identify_system(experiment)
-        return self._tested[key]
+    def _adapt_concurrency(self, lag_ms: float) -> None:
+        """Add one real run per machine while the scheduling lag is low, and halve their number when it is high."""
+        executor = self._real_executor
+        if lag_ms > HIGH_LAG_MS:
+            self._real.concurrency = max(executor.machines, self._real.concurrency // 2)
+        elif lag_ms < LOW_LAG_MS:
+            self._real.concurrency = min(executor.capacity, self._real.concurrency + executor.machines)
 
 
-class SimulatingCrew(Crew):
-    """`kept`: failures of which there is a folder; it may grow."""
-
-    def __init__(self, kept: Set[Failure], executor: Executor, width: int) -> None:
-        super().__init__(executor, width)
-        self._kept = kept
-
-    def begin(self, run: PlannedRun) -> Future[RunResult]:
-        return self._executor.submit(simulate_run, run, self.tested(run), frozenset(self._kept))
+@contextmanager
+def open_runners(cluster: DaskCluster | None, tick: Callable[[], object]) -> Iterator[Runners]:
+    with (
+        cluster.simulation_executor() if cluster else ProcessExecutor() as simulated,
+        cluster.real_executor() if cluster else ThreadExecutor() as real,
+    ):
+        yield Runners(simulated, real, tick)
 
 
-class RealCrew(Crew):
-    """`most`: runs that go beside each other on each of the `machines`."""
-
-    def __init__(self, keeps_valid: bool, executor: Executor, most: int, machines: int = 1) -> None:
-        super().__init__(executor, machines)
-        self._keeps_valid = keeps_valid
-        self._pace = Pace(most)
-        self._machines = machines
-        AT_ONCE.clear()
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        if kind is not None:
-            AT_ONCE.set()
-        super().__exit__(kind, error, trace)
-
-    def begin(self, run: PlannedRun) -> Future[RunResult]:
-        return self._executor.submit(execute_real_run, run, self.tested(run), self._keeps_valid)
-
-    def learn(self, made: RunResult) -> None:
-        self._pace.ended(made.lag_ms)
-        self.width = self._pace.width * self._machines
+def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
+    """Replace any paths of a Dask worker in an entry, and note if its run directory did not arrive."""
+    entry = msgspec.structs.replace(entry, command=run_command(run.experiment), run=entry.run and run.relative_folder)
+    if entry.run is None or (run.folder / "run.json").exists():
+        return entry
+    reason = "not stored: the run directory is too large to transfer, or could not be written"
+    return msgspec.structs.replace(entry, run=None, reason="; ".join(filter(None, (entry.reason, reason))))
 
 
-class Crews(Protocol):
-    """Where the runs are made."""
-
-    def simulating(self, kept: Set[Failure]) -> SimulatingCrew: ...
-
-    def real(self, keeps_valid: bool) -> RealCrew: ...
-
-
-class CrewsHere:
-    """On this machine."""
-
-    def simulating(self, kept: Set[Failure]) -> SimulatingCrew:
-        count = os.cpu_count() or 1
-        return SimulatingCrew(kept, ProcessExecutor(count), count)
-
-    def real(self, keeps_valid: bool) -> RealCrew:
-        count = os.cpu_count() or 1
-        return RealCrew(keeps_valid, ThreadPoolExecutor(count, thread_name_prefix="run"), count)
+def _handle_error(run: PlannedRun, error: RaftstormError) -> RunResult:
+    if isinstance(error, WorkerDied):
+        return RunResult(error_entry(run, str(error)))
+    if isinstance(error, BadInput):  # the worker could not load the node source
+        return RunResult(build_failure_entry(run, str(error)))
+    raise error

@@ -1,137 +1,122 @@
-"""The shift itself: which run is next, and a line in the journal for each that has ended.
+"""Decide which run starts next, and journal each result.
 
-First the canary, until it is found. Then runs on real nodes, for at most half of the time if there are simulated ones
-too; then these, until the time is over; and if it is not, the other real ones. A run that broke, or for which the
-machine was too busy, comes once more when the others have had their turn.
+The canary runs first, until its bug is found. Real runs follow, for at most half of the time if there are simulations
+too. Then come the simulations, and then the remaining real runs. A run that hit a harness error or an overloaded
+machine is retried once, after the others.
 """
 
 from __future__ import annotations
 
 import shutil
 from collections import deque
-from collections.abc import Callable, Iterable
-from concurrent.futures import FIRST_COMPLETED, Future, wait
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from math import isfinite
 from typing import Final
 
 import msgspec
 
-from raftstorm.harness.batch.local_executors import WorkerDied
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import RunResult, error_entry
-from raftstorm.harness.nightly.runners import Crew, Crews
+from raftstorm.harness.nightly.run_result import build_failure_entry
+from raftstorm.harness.nightly.runners import Runners
 from raftstorm.harness.nightly.store import NightlyStore
-from raftstorm.results.failure import Failure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 
-TICK_S: Final = 0.25
-AGAIN: Final = (Outcome.HARNESS, Outcome.STARVED)
-AT_A_TIME: Final = 20
+RETRIED: Final = (Outcome.HARNESS, Outcome.STARVED)
+RUNS_PER_SOURCE: Final = 20
+"""Switching the node source takes a worker seconds, so simulations of the same source run in blocks."""
 
 
-@dataclass
 class Scheduler:
-    """`left_s`: how much time there is still. `stopping`: whether somebody wants it to end. `tick` is called a few
-    times a second, `told` with each run that has ended. `keeps_valid`: whether folders of valid runs stay."""
+    def __init__(
+        self, store: NightlyStore, runners: Runners, progress: BatchProgress, *, keep_valid: bool = False
+    ) -> None:
+        self._store = store
+        self._runners = runners
+        self._progress = progress
+        self._keep_valid = keep_valid
+        self._canary_found = False
+        self._seen_failures: set[tuple[str, ...]] = set()
+        self._stored_failures: set[tuple[str, ...]] = set()
+        self._awaiting_retry: dict[tuple[str, int], JournalEntry] = {}
+        for entry in store.entries:
+            self._track(entry)
 
-    book: NightlyStore
-    left_s: Callable[[], float]
-    stopping: Callable[[], bool]
-    tick: Callable[[], object]
-    told: Callable[[JournalEntry], object]
-    crews: Crews
-    keeps_valid: bool = False
+    def run(self, planned: Iterable[PlannedRun], reserve_s: float = 0.0) -> None:
+        """Execute the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
+        finished = set(map(run_id, self._store.entries))
+        pending = [run for run in planned if (run.cell, run.number) not in finished]
+        self._record_build_failures(pending)
+        pending = [run for run in pending if run.source_error is None]
+        real = deque(run for run in pending if not run.is_simulated and not run.canary)
+        simulated = [run for run in pending if run.is_simulated and not run.canary]
+        simulated.sort(key=lambda run: (run.number // RUNS_PER_SOURCE, run.experiment.node_source or ""))
 
-    def __post_init__(self) -> None:
-        self._kept: set[Failure] = set()
-        """Failures of which there is a folder."""
-        self._found = False
-        """Whether the canary was."""
-        self._first: dict[tuple[str, int], JournalEntry] = {}
-        """What came of first tries, of runs that are to come once more."""
-        for ended in self.book.ended:
-            self._note(ended)
+        self._drain(deque(run for run in pending if run.canary), reserve_s)
+        half_s = (self._progress.time_left_s() - reserve_s) / 2
+        self._drain(real, reserve_s + (half_s if simulated and isfinite(half_s) else 0.0))
+        self._drain(deque(simulated), reserve_s)
+        self._drain(real, reserve_s)
+        if not self._progress.interrupted():  # after an interruption, the next session retries them
+            for entry in [*self._awaiting_retry.values()]:
+                self._record(entry)
 
-    def work(self, runs: Iterable[PlannedRun]) -> None:
-        """All that have not ended yet, as far as there is time. Raises CannotRun where the journal cannot be
-        written."""
-        done = {run_id(ended) for ended in self.book.ended}
-        left = [run for run in runs if (run.cell, run.number) not in done]
-        with self.crews.simulating(self._kept) as simulating, self.crews.real(self.keeps_valid) as real:
-            on_nodes = deque(run for run in left if not run.is_simulated and not run.canary)
-            simulated = deque(sorted((run for run in left if run.is_simulated and not run.canary), key=_turn))
-            for crew in (simulating, real):
-                canary = deque(run for run in left if run.canary and run.is_simulated is (crew is simulating))
-                self._make(canary, crew)
-            half_s = self.left_s() / 2 if simulated else 0.0
-            self._make(on_nodes, real, half_s if isfinite(half_s) else 0.0)
-            self._make(simulated, simulating)
-            self._make(on_nodes, real)
-        if not self.stopping():  # else the next session tries them again
-            for first in [*self._first.values()]:
-                self._add(first)
-
-    def _make(self, runs: deque[PlannedRun], crew: Crew, spare_s: float = 0.0) -> None:
-        """Until all are done, or no more than `spare_s` are left."""
-        under_way: dict[Future[RunResult], PlannedRun] = {}
-        while True:
-            while len(under_way) < crew.width and (run := self._next(runs, spare_s)) is not None:
-                under_way[crew.begin(run)] = run
-            if not under_way:
-                return
-            done = wait(under_way, TICK_S, FIRST_COMPLETED).done
-            self.tick()
-            for future in done:
-                run = under_way.pop(future)
-                self._end(run, result(run, future, crew), runs)
-
-    def _next(self, runs: deque[PlannedRun], spare_s: float) -> PlannedRun | None:
-        """The first for which there is time."""
-        if self.stopping():
-            return None
-        left_s = self.left_s() - spare_s
+    def _record_build_failures(self, runs: Iterable[PlannedRun]) -> None:
+        """Journal one entry for each cell whose node source does not load, in place of its runs."""
+        recorded = {entry.cell for entry in self._store.entries if entry.build_failed or entry.canary}
         for run in runs:
-            if min_duration_s(run.experiment) <= left_s and not (run.canary and self._found):
-                runs.remove(run)
-                return run
-        return None
+            if run.source_error is not None and run.cell not in recorded:
+                recorded.add(run.cell)
+                self._record(build_failure_entry(run, run.source_error))
 
-    def _end(self, run: PlannedRun, ended: JournalEntry, runs: deque[PlannedRun]) -> None:
-        if ended.came in AGAIN and run.tries == 1:
-            self._first[run_id(ended)] = ended
-            runs.append(run.again(f"{ended.came}: {ended.reason}"))
+    def _drain(self, queue: deque[PlannedRun], reserve_s: float) -> None:
+        while first := self._next_run(queue, reserve_s):  # the last runs of a batch may queue retries
+            for run, entry in self._runners.run(self._take(queue, reserve_s), simulated=first.is_simulated):
+                if entry.outcome in RETRIED and run.retry_reason is None:
+                    self._awaiting_retry[run_id(entry)] = entry
+                    queue.append(run.retry(f"{entry.outcome}: {entry.reason}"))
+                elif entry.run and run.is_simulated and _failure_keys(entry) <= self._stored_failures:
+                    shutil.rmtree(run.folder, ignore_errors=True)  # two workers stored the same failure concurrently
+                    self._record(msgspec.structs.replace(entry, run=None))
+                else:
+                    self._record(entry)
+
+    def _take(self, queue: deque[PlannedRun], reserve_s: float) -> Iterator[PlannedRun]:
+        while run := self._next_run(queue, reserve_s):
+            queue.remove(run)
+            stored = frozenset(self._stored_failures)
+            yield (
+                run
+                if run.canary
+                else replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
+            )
+
+    def _next_run(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
+        """Return the first queued run that is still needed and fits into the remaining time."""
+        if self._progress.interrupted():
+            return None
+        available_s = self._progress.time_left_s() - reserve_s
+        needed = (run for run in queue if not (run.canary and self._canary_found))
+        return next((run for run in needed if min_duration_s(run.experiment) <= available_s), None)
+
+    def _record(self, entry: JournalEntry) -> None:
+        self._store.add(entry)
+        self._awaiting_retry.pop(run_id(entry), None)
+        if not entry.canary and (_failure_keys(entry) - self._seen_failures or entry.outcome in RETRIED):
+            details = "; ".join(group.title for group in entry.groups) or entry.reason
+            self._progress.echo(f"{entry.outcome}: {entry.cell}, seed {entry.seed}: {details}")
+        self._track(entry)
+
+    def _track(self, entry: JournalEntry) -> None:
+        if entry.canary:
+            self._canary_found |= entry.outcome is Outcome.INVALID
             return
-        if ended.run and ended.place == "sim" and {seen.failure for seen in ended.failures} <= self._kept:
-            shutil.rmtree(run.folder, ignore_errors=True)  # two workers found the same at once
-            ended = msgspec.structs.replace(ended, run=None)
-        self._add(ended)
-
-    def _add(self, ended: JournalEntry) -> None:
-        self.book.add(ended)
-        self._first.pop(run_id(ended), None)
-        self._note(ended)
-        self.told(ended)
-
-    def _note(self, ended: JournalEntry) -> None:
-        self._found |= ended.canary and ended.came is Outcome.INVALID
-        if ended.run:
-            self._kept |= {seen.failure for seen in ended.failures}
+        self._seen_failures |= _failure_keys(entry)
+        if entry.run and entry.backend == "sim":  # a stored real run is no substitute: it does not replay exactly
+            self._stored_failures |= _failure_keys(entry)
 
 
-def _turn(run: PlannedRun) -> tuple[int, str]:
-    """A worker takes seconds to bring in another node (simulated.py), so each of them has several runs at a time."""
-    return run.number // AT_A_TIME, run.experiment.node_source or ""
-
-
-def result(run: PlannedRun, future: Future[RunResult], crew: Crew) -> JournalEntry:
-    """What became of a run, also if it cost its worker."""
-    try:
-        made = future.result()
-    except WorkerDied:
-        return error_entry(
-            run, "the process that simulated it has died: perhaps there is too little memory", crew.tested(run)
-        )
-    crew.learn(made)
-    return made.ended
+def _failure_keys(entry: JournalEntry) -> set[tuple[str, ...]]:
+    return {group.primary.group_key for group in entry.groups}

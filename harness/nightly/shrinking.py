@@ -1,89 +1,57 @@
-"""What failed in virtual time is made small (`raftstorm shrink`), so that whoever replays it in the morning sees little
-beside the failure."""
+"""Shrink the stored simulated failures of a nightly run, so that the summary points at minimal reproductions."""
 
 from __future__ import annotations
 
 import shutil
-import signal
-import subprocess
-import sys
-import time
-from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.exploring.search_store import Lines
-from raftstorm.harness.nightly.store import NightlyStore
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
-from raftstorm.results.nightly.reader import SHRUNK
+from raftstorm.harness.batch.journal import Journal
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.exploring.shrink import ScenarioSize
+from raftstorm.harness.nightly.real_run import run_child
+from raftstorm.results.failure import failure_groups
+from raftstorm.results.nightly.journal_entry import JournalEntry, run_id
+from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
+from raftstorm.results.store import RunFolder
 
 FOLDER: Final = "small"
-MOST_MINUTES: Final = 2.0
-"""For each failure."""
-LOOK_S: Final = 0.25
+MAX_MINUTES_PER_RUN: Final = 2.0
 
 
-def shrink_failures(
-    book: NightlyStore, left_s: Callable[[], float], stopping: Callable[[], bool], tick: Callable[[], object]
-) -> None:
-    """Each simulated run that was kept for its failure, as long as there is time; those of earlier sessions are done.
-    One that cannot be made smaller stays as it is."""
-    told = Lines(book.folder / SHRUNK)
-    told.mend()
-    done = {run_id(one) for one in told.read(JournalEntry)}
-    for ended in [one for one in book.ended if _is_worth_it(one) and run_id(one) not in done]:
-        minutes = min(MOST_MINUTES, left_s() / 60)
-        if stopping() or minutes <= 0:
-            return
-        small = _shrunk(book.folder, ended, minutes, stopping, tick)
-        if small is not None:
-            told.add(small)
+def shrink_failures(result: NightlyResult, progress: BatchProgress) -> None:
+    """Shrink as many runs as time allows, skipping those that an earlier session has tried."""
+    stored = [entry for entry in result.conclusive if entry.failures and entry.backend == "sim" and entry.run]
+    if not stored:
+        return
+    progress.begin("shrinking")
+    with Journal[JournalEntry](result.folder / SHRUNK, JournalEntry) as journal:
+        finished = set(map(run_id, journal.read()))
+        for entry in stored:
+            if run_id(entry) not in finished and not progress.should_stop():
+                shrunk = _shrink(result.folder, entry, progress)
+                if not progress.interrupted():
+                    journal.append(shrunk)
 
 
-def _is_worth_it(ended: JournalEntry) -> bool:
-    return ended.came is Outcome.INVALID and ended.place == "sim" and ended.run is not None and not ended.canary
+def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> JournalEntry:
+    """Return the entry for the shrunk run, or the original if shrinking fails or loses one of its failures."""
+    assert entry.run is not None
+    target = RunFolder(folder / FOLDER / Path(entry.run).name)
+    shutil.rmtree(target.path, ignore_errors=True)  # a killed session may have left part of it
+    minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 60)
 
+    def should_abort() -> bool:
+        progress.refresh()
+        return progress.interrupted()
 
-def _shrunk(
-    night: Path, ended: JournalEntry, minutes: float, stopping: Callable[[], bool], tick: Callable[[], object]
-) -> JournalEntry | None:
-    """As it was if it cannot be made smaller; None if somebody ended it before that was known."""
-    assert ended.run is not None
-    name = Path(ended.run).name
-    where = ["--results", str(night / FOLDER), "--name", name, "--minutes", f"{minutes:.3f}"]
-    shutil.rmtree(night / FOLDER / name, ignore_errors=True)  # a session that was killed may have left a part of it
-    process = subprocess.Popen(
-        [
-            sys.executable,
-            "-m",
-            "raftstorm.harness.cli.child_process",
-            "shrink",
-            str(night / ended.run),
-            *where,
-            "--json",
-        ],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-        start_new_session=True,
-    )
-    while process.poll() is None:
-        tick()
-        if stopping():
-            process.send_signal(signal.SIGINT)  # it tells of the smallest so far
-            break
-        time.sleep(LOOK_S)
-    said, _ = process.communicate()
-    if process.returncode != 0:
-        return None if stopping() else ended
-    told = msgspec.json.decode(said.splitlines()[-1], type=dict[str, Any])
-    return msgspec.structs.replace(ended, run=f"{FOLDER}/{name}", command=told["command"], story=_story(told["after"]))
-
-
-def _story(size: Mapping[str, float]) -> str:
-    """ "1 fault, 4 operations, 3 nodes, 1.2 s" """
-    counts = [(size[f"{word}s"], word) for word in ("fault", "operation", "node")]
-    words = [f"{count} {word}{'' if count == 1 else 's'}" for count, word in counts]
-    return ", ".join([*words, f"{size['time_limit_s']:g} s"])
+    options = ["--results", str(folder / FOLDER), "--name", target.name, "--minutes", f"{minutes:.3f}"]
+    child = run_child(["shrink", str(folder / entry.run), *options], should_abort)
+    remaining = failure_groups(target.run(), target.verdict() or {}) if child.exit_code == 0 else []
+    if not all(any(map(group.matches, remaining)) for group in entry.groups):
+        return entry
+    response = msgspec.json.decode(child.last_output, type=dict[str, Any])
+    size = str(ScenarioSize(**response["after"]))
+    return msgspec.structs.replace(entry, run=f"{FOLDER}/{target.name}", command=response["command"], shrunk_size=size)

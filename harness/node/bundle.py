@@ -30,10 +30,15 @@ def node_files(root: Path) -> dict[str, bytes]:
         inner = root / "node_image"
         hint = f"; did you mean {inner}?" if (inner / ENTRY).is_file() else "."
         raise BadInput(f"{root} does not hold a node's sources: there is no {ENTRY} in it{hint}")
-    return {path.relative_to(root).as_posix(): path.read_bytes() for path in _python_files(root)}
+    return python_files(root)
 
 
-def _python_files(root: Path) -> Iterator[Path]:
+def python_files(root: Path) -> dict[str, bytes]:
+    """Reads the Python files under `root`, by relative path."""
+    return {path.relative_to(root).as_posix(): path.read_bytes() for path in _python_paths(root)}
+
+
+def _python_paths(root: Path) -> Iterator[Path]:
     for path in sorted(root.rglob("*.py")):
         if not any(part.startswith((".", "__pycache__")) for part in path.relative_to(root).parts):
             yield path

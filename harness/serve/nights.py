@@ -23,7 +23,7 @@ def nights(request: Request) -> Response:
     """The newest first."""
     shelf: Shelf = request.app.state.shelf
     newest = shelf.all_nights()[-MOST_NIGHTS:]
-    lines = [line._replace(squares=line.squares[::-1]) for line in cell_histories(newest)]
+    lines = [line._replace(results=line.results[::-1]) for line in cell_histories(newest)]
     return rendered(request, "nights.html.j2", nights=newest[::-1], lines=lines, folder=str(shelf.nights))
 
 
@@ -33,7 +33,7 @@ def one_night(request: Request) -> Response:
     folder = shelf.night(request.path_params["night"])
     night, cell = read_result(folder), request.query_params.get("cell")
     runs = [run for run in night.runs if cell in (None, run.cell)]
-    failing_first = sorted(runs, key=lambda run: (not run.failures, run.came == "valid"))
+    failing_first = sorted(runs, key=lambda run: (not run.failures, run.outcome == "valid"))
     has_morning = cell is None and (folder / "index.html").is_file()
     return rendered(request, "night.html.j2", night=night, cell=cell, runs=failing_first, has_morning=has_morning)
 

@@ -1,15 +1,15 @@
-"""failures/ of a night: folders of failing runs, few and small enough to be kept by a CI system.
+"""Fill `failures/` with copies of failing runs, within a size limit that suits CI artifacts.
 
-Of each failure one run comes first, then its report, then further runs, as long as there is room. What a run leaves out
-is still in its own folder, and `raftstorm report RUN` writes its report again.
+Space goes first to the files needed to replay one run per failure, then to the logs and reports of those runs, then to
+further runs. The original run directories stay complete.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, zip_longest
+from collections.abc import Iterator, Sequence
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
@@ -18,57 +18,63 @@ from raftstorm.results.nightly.comparison import CurrentFailure
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000
-"""With the other files of a night it stays below 20 MB."""
+"""Together with the summaries, the artifact stays below 20 MB."""
 REPORT: Final = "report.html"
-LARGE: Final = (REPORT, "messages.jsonl")
-"""What can be made anew, or seldom helps."""
+REPLAY_FILES: Final = ("run.json", "verdict.json", "history.jsonl", "schedule.toml")
+OMITTED: Final = "messages.jsonl"
+"""This file is large, and a replay recreates it."""
 
 
-def collect_artifacts(night: Path, found: Sequence[CurrentFailure]) -> dict[str, str]:
-    """Fills the folder anew; without failures there is none. Returns where each run in it is, by the run's own folder;
-    both from that of the night. Raises StoreError."""
-    target = night / FOLDER
-    room = MAX_BYTES
-    kept = {}
+def collect_artifacts(folder: Path, failures: Sequence[CurrentFailure]) -> dict[str, str]:
+    """Rebuild `failures/`, and map each copied run to its copy, both relative to `folder`. Raises StoreError."""
+    bytes_left = MAX_BYTES
+    copies: dict[str, str] = {}
     try:
-        shutil.rmtree(target, ignore_errors=True)
-        firsts = [*dict.fromkeys(one.runs[0] for one in found if one.runs)]  # one may show several
-        for run, large in chain(
-            ((run, False) for run in firsts), ((run, True) for run in firsts), ((run, False) for run in _in_turn(found))
-        ):
-            files = [*_files(night / run, large)]
+        shutil.rmtree(folder / FOLDER, ignore_errors=True)
+        for run, files, is_addition in _by_priority(folder, failures):
             size = sum(file.stat().st_size for file in files)
-            if not files or size > room or (run in kept) != large:
+            if not files or size > bytes_left or (run in copies) != is_addition:
                 continue
-            room -= size
-            kept[run] = f"{FOLDER}/{Path(run).name}"
+            bytes_left -= size
+            copies[run] = f"{FOLDER}/{Path(run).name}"
             for file in files:
-                _link(file, night / kept[run] / file.relative_to(night / run))
+                _link_or_copy(file, folder / copies[run] / file.relative_to(folder / run))
     except OSError as error:
-        raise StoreError(f"{target} cannot be written: {error.strerror}.") from error
-    return kept
+        raise StoreError(f"{folder / FOLDER} cannot be written: {error.strerror}.") from error
+    return copies
 
 
-def _in_turn(found: Iterable[CurrentFailure]) -> Iterator[str]:
-    """The second run of each failure, then the third, and so on."""
-    for runs in zip_longest(*(one.runs[1:] for one in found)):
-        yield from dict.fromkeys(run for run in runs if run is not None)
+def portable_path(path: Path) -> Path:
+    """Make a path relative to the working directory if possible, so that it is valid in a downloaded artifact."""
+    return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
 
 
-def _files(run: Path, large: bool) -> Iterator[Path]:
-    """`large`: the report alone; else everything but what is large."""
-    if ".." in run.parts:  # a journal may come from anywhere
+def _by_priority(folder: Path, failures: Sequence[CurrentFailure]) -> Iterator[tuple[str, list[Path], bool]]:
+    """Yield (run, files, whether they add to an earlier copy), most important first."""
+    examples = {failure.runs[0]: [*_files(folder, failure.runs[0])] for failure in failures if failure.runs}
+    for run, files in examples.items():
+        yield run, [file for file in files if file.name in REPLAY_FILES], False
+    for run, files in examples.items():
+        yield run, [file for file in files if file.name not in (*REPLAY_FILES, REPORT)], True
+    for run, files in examples.items():
+        yield run, [file for file in files if file.name == REPORT], True
+    for runs in zip_longest(*(failure.runs[1:] for failure in failures)):
+        for run in filter(None, runs):
+            yield run, [file for file in _files(folder, run) if file.name != REPORT], False
+
+
+def _files(folder: Path, run: str) -> Iterator[Path]:
+    if ".." in Path(run).parts or Path(run).is_absolute():  # the journal is untrusted input
         return
-    for folder, _, names in os.walk(run):
-        for name in sorted(names):
-            path = Path(folder, name)
-            if path.is_file() and not path.is_symlink() and (name == REPORT if large else name not in LARGE):
+    for directory, _, names in os.walk(folder / run):
+        for path in (Path(directory, name) for name in sorted(names)):
+            if path.is_file() and not path.is_symlink() and path.name != OMITTED:
                 yield path
 
 
-def _link(file: Path, to: Path) -> None:
-    to.parent.mkdir(parents=True, exist_ok=True)
+def _link_or_copy(source: Path, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
     try:
-        os.link(file, to)
-    except OSError:  # some file systems have no links
-        shutil.copy2(file, to)
+        os.link(source, target)
+    except OSError:  # some file systems have no hard links
+        shutil.copy2(source, target)

@@ -1,6 +1,4 @@
-"""What is new about a night, in comparison with earlier ones. It does not cry wolf: what may be chance is not called
-news.
-"""
+"""Compare a nightly result with earlier ones. A difference that chance could explain is not reported as a change."""
 
 from __future__ import annotations
 
@@ -10,61 +8,65 @@ from enum import StrEnum
 
 import msgspec
 
-from raftstorm.results.failure import Failure
-from raftstorm.results.nightly.expected_failures import is_expected
-from raftstorm.results.nightly.fix_detection import distinct_runs, has_failure, measure_absence
-from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.failure import Failure, FailureGroup, ObservedFailure, merge_groups
+from raftstorm.results.nightly.expected_failures import expected_groups
+from raftstorm.results.nightly.fix_detection import distinct_runs, measure_absence
+from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.versions import version_key, version_keys
 
 
 class Status(StrEnum):
-    """What a failure of tonight is, the most urgent first."""
+    """How a failure relates to earlier results, from most to least urgent."""
 
     NEW = "NEW"
-    """First seen, and the version is another."""
+    """Seen for the first time, in a version that was not tested before."""
     BACK = "BACK"
-    """It was gone, and the version is another than then."""
+    """Was considered fixed, and occurs again in a new version."""
     FOUND = "FOUND"
-    """Nobody had looked there before."""
+    """Occurs in cells that have no earlier results."""
     RARE = "RARE"
-    """First seen, though nothing has changed as far as anybody knows."""
+    """Seen for the first time, although the version is not known to have changed."""
     KNOWN = "KNOWN"
 
 
 class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
-    """A failure of tonight."""
+    """A failure in the current result, as stored in night.json."""
 
-    word: Status
+    status: Status = msgspec.field(name="word")
     failure: Failure
+    evidence: tuple[ObservedFailure, ...]
     expected: bool
-    """No reason to be red, and always KNOWN."""
     cells: tuple[str, ...]
-    """Those in which it was seen tonight."""
     seen: int
     of: int
-    """Valid and invalid runs of these cells tonight."""
+    """The number of conclusive runs in `cells`. Every summary uses this denominator."""
     first_seen: str
-    """ISO 8601 in UTC."""
     since: Revision
-    """What was under test when it was first seen, or when it came back."""
+    """The revision in which the failure first occurred, or came back."""
     before: Revision | None
-    """What was tested last before that, in the same cell, if it was another version."""
+    """The revision that the same cell tested before that, if it was a different one."""
     commits: int | None = None
-    """How many lead from there to `since`, where git tells."""
+    """The number of commits in before..since, if git knows them."""
+    bisection: Bisection | None = None
     text: str
-    """The words of its first anomaly tonight."""
+    cause: str
     runs: tuple[str, ...]
-    """Folders of tonight's runs that show it, from that of the night."""
+    """The stored runs that show the failure, relative to the nightly directory."""
+    artifact: str | None = None
+    """The copy of one of these runs that CI uploads, relative to the nightly directory."""
     command: str
-    """What makes one of them again."""
-    story: str | None = None
-    """What is left of that one, if it was made small."""
+    shrunk_size: str | None = msgspec.field(default=None, name="story")
+
+    @property
+    def group(self) -> FailureGroup:
+        return FailureGroup(self.evidence)
 
 
 class AbsentFailure(msgspec.Struct, frozen=True, kw_only=True):
-    """A failure of earlier nights that was not seen tonight."""
+    """A failure from earlier results that did not occur this time."""
 
     failure: Failure
     expected: bool
@@ -72,114 +74,127 @@ class AbsentFailure(msgspec.Struct, frozen=True, kw_only=True):
     seen: int
     of: int
     clean: int
-    """Runs since."""
     more: int
-    """Clean runs that it takes until chance is unlikely; 0: it is gone."""
+    """The number of further clean runs needed to rule out chance; 0 means fixed."""
 
 
 @dataclass(frozen=True)
 class Comparison:
-    found: Sequence[CurrentFailure]
-    """The most urgent first."""
-    missing: Sequence[AbsentFailure]
-    """Those that are gone since tonight first; earlier ones are no news."""
-    slower: Sequence[Regression]
+    failures: Sequence[CurrentFailure]
+    """The current failures, most urgent first."""
+    absent: Sequence[AbsentFailure]
+    regressions: Sequence[Regression]
 
 
-def compare_results(tonight: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
-    """`earlier`: oldest first."""
-    now, past = tonight.judged, distinct_runs(run for night in earlier for run in night.judged)
-    both = distinct_runs([*past, *now])
-    seen = _failures(now)
-    found = [_found(failure, now, past, expected) for failure in seen]
-    missing = [
-        one
-        for failure in _failures(past)
-        if not any(map(failure.may_be, seen)) and (one := _missing(failure, now, past, both, expected)) is not None
+def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
+    """Return VALID only if nothing unexpected failed, every cell was checked and the canary was found."""
+    groups = groups_in(result.conclusive)
+    unexplained = any(run.outcome is Outcome.INVALID and not run.failures for run in result.runs)
+    if unexplained or {*groups} - expected_groups(groups, expected):
+        return Verdict.INVALID
+    return Verdict.UNKNOWN if result.coverage_gaps() else Verdict.VALID
+
+
+def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
+    return merge_groups(group for run in runs for group in run.groups)
+
+
+def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
+    """Classify the failures of `current`. The `earlier` results are in chronological order."""
+    now, past = current.conclusive, distinct_runs(run for result in earlier for run in result.conclusive)
+    groups = groups_in(now)
+    covered = expected_groups(groups, expected)
+    failures = [_current_failure(group, current, past, group in covered) for group in groups]
+    absent = [
+        failure
+        for group in groups_in(past)
+        if not any(map(group.matches, groups)) and (failure := _absent_failure(group, now, past, expected))
     ]
     return Comparison(
-        sorted(found, key=lambda one: (one.expected, [*Status].index(one.word), -one.seen / one.of, one.failure)),
-        sorted(missing, key=lambda one: (one.more, one.failure)),
-        confirmed_regressions(tonight, earlier),
+        sorted(
+            failures, key=lambda each: (each.expected, [*Status].index(each.status), -each.seen / each.of, each.failure)
+        ),
+        sorted(absent, key=lambda each: (each.more, each.failure)),
+        confirmed_regressions(current, earlier),
     )
 
 
-def _failures(runs: Iterable[JournalEntry]) -> list[Failure]:
-    return [*dict.fromkeys(seen.failure for run in runs for seen in run.failures)]
-
-
-def _found(
-    failure: Failure, now: Sequence[JournalEntry], past: Sequence[JournalEntry], expected: Sequence[str]
+def _current_failure(
+    group: FailureGroup, current: NightlyResult, past: Sequence[JournalEntry], expected: bool
 ) -> CurrentFailure:
-    showing = [run for run in now if has_failure(run, failure)]
-    kept = sorted((run for run in showing if run.run is not None), key=lambda run: run.story is None)
-    cells = tuple(dict.fromkeys(run.cell for run in showing))
-    word, first = _judged(failure, showing, now, past)
-    known = is_expected(failure, expected)
+    now, past = current.conclusive, [run for run in past if run.could_show(group)]
+    failing = [run for run in now if run.shows(group)]
+    key = group.primary.group_key
+    # The example is a run in which this failure has the same name, preferably a stored and shrunk one.
+    examples = [(run, own) for run in failing for own in run.groups if own.primary.group_key == key]
+    examples.sort(key=lambda example: (example[0].run is None, example[0].shrunk_size is None))
+    example, example_group = examples[0]
+    cells = tuple(dict.fromkeys(run.cell for run in failing))
+    status, first = _classify(group, failing, now, past)
     return CurrentFailure(
-        word=Status.KNOWN if known else word,
-        failure=failure,
-        expected=known,
+        status=Status.KNOWN if expected else status,
+        failure=group.primary,
+        evidence=group.evidence,
+        expected=expected,
         cells=cells,
-        seen=len(showing),
+        seen=len(failing),
         of=sum(run.cell in cells for run in now),
         first_seen=first.ended,
         since=first.tested,
-        before=_last_other(first, past),
-        text=next(seen.text for seen in showing[0].failures if seen.failure.may_be(failure)),
-        runs=tuple(run.run for run in kept if run.run is not None),
-        command=(kept or showing)[0].command,
-        story=(kept or showing)[0].story,
+        before=_previous_revision(first, past),
+        bisection=next((each for each in reversed(current.bisections) if each.failure.group_key == key), None),
+        text=example_group.text,
+        cause=example_group.cause,
+        runs=tuple(run.run for run, _ in examples if run.run is not None),
+        command=example.command,
+        shrunk_size=example.shrunk_size,
     )
 
 
-def _judged(
-    failure: Failure, showing: Sequence[JournalEntry], now: Sequence[JournalEntry], past: Sequence[JournalEntry]
+def _classify(
+    group: FailureGroup, failing: Sequence[JournalEntry], now: Sequence[JournalEntry], past: Sequence[JournalEntry]
 ) -> tuple[Status, JournalEntry]:
-    """With the run since which it is there."""
-    cells = {run.cell for run in showing}
-    looked = [run for run in past if run.cell in cells]
-    tested = version_keys(looked) - {None}
-    changed = [run for run in showing if version_key(run.tested) not in tested | {None}]
-    if earlier := [run for run in past if has_failure(run, failure)]:
-        was = measure_absence(failure, _comparable(failure, now, past))
-        return (Status.BACK, changed[0]) if was and was.is_gone and changed else (Status.KNOWN, earlier[0])
-    if not looked:
-        return Status.FOUND, showing[0]
-    return (Status.NEW, changed[0]) if changed and tested else (Status.RARE, showing[0])
+    """Return the status of a failure and the run in which it appeared."""
+    cells = {run.cell for run in failing}
+    baseline = [run for run in past if run.cell in cells]
+    tested = version_keys(baseline) - {None}
+    changed = [run for run in failing if version_key(run.tested) not in tested | {None}]
+    if first := next((run for run in past if run.shows(group)), None):
+        absence = measure_absence(group, _comparable(group, now, past))
+        return (Status.BACK, changed[0]) if absence and not absence.runs_missing and changed else (Status.KNOWN, first)
+    if not baseline:
+        return Status.FOUND, failing[0]
+    return (Status.NEW, changed[0]) if changed and tested else (Status.RARE, failing[0])
 
 
-def _last_other(first: JournalEntry, past: Sequence[JournalEntry]) -> Revision | None:
-    """What was tested in the same cell before, if it was another version."""
-    same = [run for run in past if run.cell == first.cell and run.ended < first.ended]
-    last = same[-1].tested if same else None
-    return None if last is None or version_key(last) == version_key(first.tested) else last
+def _previous_revision(first: JournalEntry, past: Sequence[JournalEntry]) -> Revision | None:
+    before = past[: past.index(first)] if first in past else past
+    previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
+    return None if previous is None or version_key(previous) == version_key(first.tested) else previous
 
 
-def _missing(
-    failure: Failure,
-    now: Sequence[JournalEntry],
-    past: Sequence[JournalEntry],
-    both: Sequence[JournalEntry],
-    expected: Sequence[str],
+def _absent_failure(
+    group: FailureGroup, now: Sequence[JournalEntry], past: Sequence[JournalEntry], expected: Sequence[str]
 ) -> AbsentFailure | None:
-    """None where chance explains it, and where it was gone before."""
-    before, since = (measure_absence(failure, _comparable(failure, now, runs)) for runs in (past, both))
-    if since is None or (before is not None and before.is_gone):
+    """Describe a failure's absence. Returns None if the version is unchanged or it was already reported as gone."""
+    before = measure_absence(group, _comparable(group, now, past))
+    absence = measure_absence(group, _comparable(group, now, distinct_runs([*past, *now])))
+    if absence is None or (before is not None and not before.runs_missing):
         return None
     return AbsentFailure(
-        failure=failure,
-        expected=is_expected(failure, expected),
-        last_seen=next(run.ended for run in reversed(past) if has_failure(run, failure)),
-        seen=since.seen,
-        of=since.of,
-        clean=since.clean,
-        more=max(0, since.enough - since.clean),
+        failure=group.primary,
+        expected=bool(expected_groups([group], expected)),
+        last_seen=next(run.ended for run in reversed(past) if run.shows(group)),
+        seen=absence.failing_runs,
+        of=absence.affected_runs,
+        clean=absence.clean_runs,
+        more=absence.runs_missing,
     )
 
 
-def _comparable(failure: Failure, now: Iterable[JournalEntry], runs: Iterable[JournalEntry]) -> list[JournalEntry]:
-    """Runs of the cells that there are now, of the failure's system: all of them and not only those cells where it came
-    up, since it may be chance where it did."""
+def _comparable(group: FailureGroup, now: Iterable[JournalEntry], runs: Iterable[JournalEntry]) -> list[JournalEntry]:
+    """Select the runs of all current cells that test the failure's system, since the cell it hit may be chance."""
     cells = {run.cell for run in now}
-    return [run for run in runs if run.cell in cells and run.tested.system == failure.system]
+    return [
+        run for run in runs if run.cell in cells and run.tested.system == group.primary.system and run.could_show(group)
+    ]

@@ -1,21 +1,33 @@
-"""Failures that a team knows of and has no reason to be red about, as people write them: "etcd: lock held twice"."""
+"""Match failures against the `expected` patterns of a nightly configuration, such as "etcd: lock held twice"."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure import Failure, FailureGroup
 
 _WORD: Final = re.compile(r"[^\W_]+")
 
 
 def is_expected(failure: Failure, expected: Iterable[str]) -> bool:
-    """Whether one of these texts has only words that the failure has too, in whatever order: of its system, workload,
-    checker, kind and rule."""
-    told = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, failure.rule)))
-    return any(words and words <= told for words in map(_words, expected))
+    """Return True if the signature contains all the words of some pattern, in any order."""
+    signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, failure.rule)))
+    return any(words and words <= signature for words in map(_words, expected))
+
+
+def expected_groups(groups: Sequence[FailureGroup], expected: Iterable[str]) -> set[FailureGroup]:
+    """Return the failures that the patterns cover.
+
+    A pattern covers the failures that it names. Only if it names none does it cover those that have it as secondary
+    evidence. Expecting stale reads thus does not hide a second bug that loses writes and also causes a stale read.
+    """
+    covered: set[FailureGroup] = set()
+    for pattern in expected:
+        named = {group for group in groups if is_expected(group.primary, [pattern])}
+        covered |= named or {group for group in groups if any(is_expected(each, [pattern]) for each in group.symptoms)}
+    return covered
 
 
 def _words(text: str) -> set[str]:

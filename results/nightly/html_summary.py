@@ -1,27 +1,44 @@
-"""index.html of a night: one file that needs nothing else, readable on a phone and in the dark."""
+"""Render index.html, a self-contained page with the failures, recent results and trends of a nightly run."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from statistics import median
+from typing import Final, NamedTuple
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from raftstorm.results.figures import FAILOVER
 from raftstorm.results.nightly import text_summary
+from raftstorm.results.nightly.artifacts import REPORT
 from raftstorm.results.nightly.comparison import Comparison
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.nightly.history import cell_histories
+from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, plural
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.report.values import plain
 from raftstorm.results.templates import Compiled
 
-MOST_REASONS: Final = 200
+MAX_REASONS: Final = 200
+RECENT_RESULTS: Final = 14
+TRENDS: Final = (("p50 latency", "p50 ms", 1), ("p99 latency", "p99 ms", 1), ("Failover time", FAILOVER, 1000))
+"""The title of each trend, its metric, and the factor that converts the metric to milliseconds."""
+CHART_WIDTH: Final = 84
+CHART_HEIGHT: Final = 22
 
 
-def render_html(night: NightlyResult, news: Comparison, kept: Mapping[str, str]) -> bytes:
-    """`kept`: where folders of failing runs are, from that of the night, by their own."""
+class TrendPoint(NamedTuple):
+    x: float
+    y: float
+    value_ms: float
+    result: NightlyResult
+
+
+def render_html(
+    result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison, copies: Mapping[str, str]
+) -> bytes:
+    """Render the page. `copies` maps run directories to their copies under `failures/`."""
     environment = Environment(
         loader=FileSystemLoader(Path(__file__).parent),
         bytecode_cache=Compiled(),
@@ -30,30 +47,52 @@ def render_html(night: NightlyResult, news: Comparison, kept: Mapping[str, str])
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    links = {run: _report(night.folder, place) for run, place in kept.items()}
-    text = environment.get_template("page.html.j2").render(
-        night=night,
-        news=news,
-        links={run: link for run, link in links.items() if link},
-        cells=_cells(night.runs),
-        came=[kind for kind in Outcome if any(run.came is kind for run in night.runs)],
-        silent=[run for run in night.runs if run.came not in (Outcome.VALID, Outcome.INVALID)][:MOST_REASONS],
-        versions=sorted({f"{run.tested.system} {version_label(run.tested) or ''}".strip() for run in night.runs}),
-        tell=text_summary,
+    recent = [*earlier, result][-RECENT_RESULTS:]
+    runs_by_cell = [each.by_cell() for each in recent]
+    page = environment.get_template("page.html.j2").render(
+        result=result,
+        comparison=comparison,
+        links={
+            run: f"{copy}/{REPORT if (result.folder / copy / REPORT).is_file() else ''}" for run, copy in copies.items()
+        },
+        recent=recent,
+        histories=dict(cell_histories(recent)),
+        trend_titles=[title for title, _, _ in TRENDS],
+        trends={
+            cell: [
+                _trend(recent, [runs.get(cell, []) for runs in runs_by_cell], name, scale) for _, name, scale in TRENDS
+            ]
+            for cell in runs_by_cell[-1]
+        },
+        width=CHART_WIDTH,
+        height=CHART_HEIGHT,
+        inconclusive=[run for run in result.runs if not run.has_verdict],
+        max_reasons=MAX_REASONS,
+        versions=sorted({f"{run.tested.system} {version_label(run.tested) or ''}".strip() for run in result.runs}),
+        text=text_summary,
+        format_counts=format_counts,
+        plural=plural,
         plain=plain,
     )
-    return text.encode("utf-8", "backslashreplace")
+    return page.encode("utf-8", "backslashreplace")
 
 
-def _report(night: Path, place: str) -> str:
-    """Its report, or the folder where there is none."""
-    if (night / place / "report.html").is_file():
-        return f"{place}/report.html"
-    return f"{place}/"
-
-
-def _cells(runs: Sequence[JournalEntry]) -> dict[str, Counter[Outcome]]:
-    counts: dict[str, Counter[Outcome]] = {}
-    for run in runs:
-        counts.setdefault(run.cell, Counter())[run.came] += 1
-    return counts
+def _trend(
+    results: Sequence[NightlyResult], runs: Sequence[Sequence[JournalEntry]], metric: str, scale: float
+) -> list[TrendPoint]:
+    """Plot one cell's median of a metric per result. The y axis starts at zero, so that noise looks flat."""
+    medians = {
+        index: scale * median(values)
+        for index, entries in enumerate(runs)
+        if (values := [run.figures[metric] for run in entries if run.has_verdict and metric in run.figures])
+    }
+    top, last = max(medians.values(), default=0) or 1, len(results) - 1
+    return [
+        TrendPoint(
+            round(CHART_WIDTH * (index / last if last else 1), 1),
+            round(CHART_HEIGHT * (1 - value / top), 1),
+            value,
+            results[index],
+        )
+        for index, value in medians.items()
+    ]

@@ -1,89 +1,125 @@
-"""journal.jsonl of a night: a line for each run that has ended, in the order in which they did.
+"""The entries in the journals of a nightly run.
 
-Whatever a night tells is made from these lines and those of earlier nights, so that it goes on after any end, and says
-the same when it is made anew.
+Every summary is derived from the journals alone, so it is the same whether or not the run was interrupted and resumed.
 """
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
 from enum import StrEnum
+from typing import Final
 
 import msgspec
 
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure import Failure, FailureGroup, ObservedFailure, restore_groups
+
+__all__ = ["Bisection", "JournalEntry", "ObservedFailure", "Outcome", "Revision"]
+
+BUILD: Final = "build"
+"""The checker name under which a node source that does not load is reported."""
 
 
 class Outcome(StrEnum):
-    """What came of a run."""
-
     VALID = "valid"
     INVALID = "invalid"
     UNKNOWN = "unknown"
     HARNESS = "harness failure"
-    """raftstorm made a mistake, or something that it needs broke."""
+    """raftstorm or its environment failed."""
     STARVED = "starved machine"
-    """The machine had too much else to do for the run to say anything."""
+    """The machine was too overloaded for the run to be conclusive."""
 
 
 class Revision(msgspec.Struct, frozen=True, kw_only=True):
-    """What was under test, as far as it is known."""
+    """The version of the system under test, as far as it is known."""
 
     system: str = "raft"
     version: str | None = None
-    """Of a system that tells it."""
+    """The version that the server reports."""
     commit: str | None = None
     sources: str | None = None
-    """Git's name for the content of their folder at that commit: it stays if a commit touches other folders alone."""
+    """The git tree id of the source directory. Commits that only touch other directories do not change it."""
     branch: str | None = None
     clean: bool | None = None
-    """Whether the sources were those of the commit."""
+    """False if the source directory had uncommitted changes."""
     raftstorm: str = ""
 
 
-class ObservedFailure(msgspec.Struct, frozen=True):
-    """A failure in a run, with the words of its first anomaly."""
-
-    failure: Failure
-    text: str
-
-
 class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """One finished run, identified by its cell and its number within that cell."""
+
     cell: str
-    """Its lasting name: reads/partition+kill."""
     number: int
-    """The run's, in its cell, from 0. With the cell it says which run it is."""
     seed: int
-    place: str
-    """sim, docker, ..."""
-    came: Outcome
+    backend: str = msgspec.field(name="place")
+    outcome: Outcome = msgspec.field(name="came")
     tested: Revision
     failures: tuple[ObservedFailure, ...] = ()
     reason: str | None = None
-    """Why it is unknown, or what broke."""
+    """Why the run was inconclusive, retried or not stored."""
     canary: bool = False
     tries: int = 1
     run: str | None = None
-    """Its folder, from that of the night, if it was kept."""
+    """The run directory, relative to the nightly directory, if it was stored."""
     command: str = ""
-    """What makes it again."""
-    story: str | None = None
-    """What is left of it where it was made small: "1 fault, 4 operations, 3 nodes, 1.2 s"."""
+    shrunk_size: str | None = msgspec.field(default=None, name="story")
+    """The size after shrinking, such as "1 fault, 4 operations, 3 nodes, 1.2 s"."""
     seconds: float = 0.0
     ended: str = ""
-    """When, ISO 8601 in UTC."""
+    """The end time, as ISO 8601 in UTC."""
     figures: dict[str, float] = {}
-    """To compare: "throughput" (operations a second), "p50 ms", "p99 ms", and "first write after KIND" (s)."""
+    """Performance metrics by name (see results/figures.py)."""
+
+    @property
+    def groups(self) -> list[FailureGroup]:
+        return restore_groups(self.failures)
+
+    @property
+    def has_verdict(self) -> bool:
+        return self.outcome in (Outcome.VALID, Outcome.INVALID)
+
+    @property
+    def build_failed(self) -> bool:
+        return any(observed.failure.checker == BUILD for observed in self.failures)
+
+    def shows(self, group: FailureGroup) -> bool:
+        return bool(self.failures) and any(map(group.matches, self.groups))
+
+    def could_show(self, group: FailureGroup) -> bool:
+        """Return True if this run is evidence for or against a failure. A node that did not load tests nothing else."""
+        return self.has_verdict and (not self.build_failed or self.shows(group))
 
 
-def encode_entry(ended: JournalEntry) -> bytes:
-    return msgspec.json.encode(ended) + b"\n"
+class Bisection(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of the search for the commit that introduced a failure."""
+
+    failure: Failure
+    good: str
+    bad: str
+    candidates: int
+    """The number of commits in good..bad that change the source. With 1, `bad` is the first bad commit. With 0, the
+    failure also occurs at `good`."""
+    subject: str
+    """The first line of the commit message of `bad`."""
+    seeds: int
+    """The number of seeds that a commit must pass to count as good."""
 
 
-def decode_entries(content: bytes) -> list[JournalEntry]:
-    """All that are whole: the last may be cut off. Raises msgspec.MsgspecError."""
-    whole = content[: content.rfind(b"\n") + 1]
-    return [msgspec.json.decode(each, type=JournalEntry) for each in whole.splitlines() if each.strip()]
+def is_conclusive(conclusive_runs: int, total_runs: int) -> bool:
+    """Return True if a batch checked enough to pass: at least one run, and at least half, reached a verdict."""
+    return conclusive_runs > 0 and 2 * conclusive_runs >= total_runs
 
 
-def run_id(ended: JournalEntry) -> tuple[str, int]:
-    return ended.cell, ended.number
+def plural(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def format_counts(entries: Iterable[JournalEntry]) -> str:
+    """Return text such as "12 runs: 10 valid, 2 invalid". Canary runs are not counted."""
+    counts = Counter(entry.outcome for entry in entries if not entry.canary)
+    details = ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome if counts[outcome])
+    return plural(counts.total(), "run") + (f": {details}" if details else "")
+
+
+def run_id(entry: JournalEntry) -> tuple[str, int]:
+    return entry.cell, entry.number

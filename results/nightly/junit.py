@@ -1,93 +1,98 @@
-"""junit.xml of a night, with names that never change: CI systems tell by them what is new, fixed or flaky.
+"""Render the junit.xml of a nightly run. Test names are stable, so CI systems can tell what is new, fixed or flaky.
 
-Each cell is a class of tests. One of them says whether its runs say anything; and each failure that was ever seen there
-is one, named by its identity, which passes on a night that does not show it.
+Each cell is a test class. Its `runs` test requires conclusive runs. Every failure that the cell has ever had is another
+test, which passes when the failure does not occur.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
-from xml.etree import ElementTree
+from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure import FailureGroup
 from raftstorm.results.junit import clean
-from raftstorm.results.nightly.expected_failures import is_expected
-from raftstorm.results.nightly.fix_detection import has_failure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.nightly import text_summary
+from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
+from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_conclusive, plural
 from raftstorm.results.nightly.reader import NightlyResult
-from raftstorm.results.nightly.text_summary import canary_found, runs
 
 SUITE: Final = "raftstorm nightly"
 
 
-def render_junit(night: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> bytes:
-    suite = ElementTree.Element("testsuite", name=SUITE)
-    if night.canary:
-        _canary(suite, night)
-    known = _known([*earlier, night])
-    for cell in dict.fromkeys(run.cell for run in night.runs):
-        made = [run for run in night.runs if run.cell == cell]
-        _runs(suite, cell, made)
-        for failure in known.get(cell, ()):
-            _failure(suite, cell, failure, made, is_expected(failure, expected))
+def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> bytes:
+    suites = Element("testsuites")
+    suite = SubElement(suites, "testsuite", name=SUITE)
+    if result.canary_found is not None:
+        case = _add_case(suite, "canary", "is found")
+        if not result.canary_found:
+            SubElement(case, "error", type="canary", message=f"not found in {plural(len(result.canary), 'run')}")
+    past = [run for older in earlier for run in older.conclusive if run.failures]
+    for cell, runs in (result.by_cell() or {"nightly": []}).items():
+        _add_runs_case(suite, cell, runs)
+        current = [failure for failure in comparison.failures if cell in failure.cells]
+        _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell))
     for name, element in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(name, str(len(suite.findall(f"*/{element}"))))
     suite.set("tests", str(len(suite)))
-    suites = ElementTree.Element("testsuites")
-    suites.append(suite)
-    ElementTree.indent(suites)
-    text: bytes = ElementTree.tostring(suites, encoding="utf-8", xml_declaration=True)
-    return text + b"\n"
+    indent(suites)
+    document: bytes = tostring(suites, encoding="utf-8", xml_declaration=True)
+    return document + b"\n"
 
 
-def _known(nights: Sequence[NightlyResult]) -> Mapping[str, Sequence[Failure]]:
-    """The failures of each cell, in an order that does not depend on when they were seen."""
-    found: dict[str, set[Failure]] = {}
-    for night in nights:
-        for run in night.runs:
-            if run.failures:
-                found.setdefault(run.cell, set()).update(seen.failure for seen in run.failures)
-    return {cell: sorted(failures) for cell, failures in found.items()}
+def _add_case(suite: Element, cell: str, name: str, seconds: float = 0.0) -> Element:
+    return SubElement(suite, "testcase", classname=clean(f"raftstorm.{cell}"), name=clean(name), time=f"{seconds:.1f}")
 
 
-def _case(suite: ElementTree.Element, cell: str, name: str, seconds: float = 0.0) -> ElementTree.Element:
-    classname = clean(f"raftstorm.{cell}")
-    return ElementTree.SubElement(suite, "testcase", classname=classname, name=clean(name), time=f"{seconds:.1f}")
-
-
-def _canary(suite: ElementTree.Element, night: NightlyResult) -> None:
-    case = _case(suite, "canary", "is found")
-    if not canary_found(night):
-        ElementTree.SubElement(case, "error", type="canary", message=f"not found in {runs(len(night.canary))}")
-
-
-def _runs(suite: ElementTree.Element, cell: str, made: Sequence[JournalEntry]) -> None:
-    """An error where most say nothing: such a cell must not look green."""
-    case = _case(suite, cell, "runs", sum(run.seconds for run in made))
-    came = Counter(run.came for run in made)
-    told = ", ".join(f"{came[kind]} {kind}" for kind in Outcome if came[kind])
-    reasons = [f"seed {run.seed}: {run.came}: {run.reason}" for run in made if run.reason]
-    if 2 * (came[Outcome.VALID] + came[Outcome.INVALID]) < len(made):
-        ElementTree.SubElement(case, "error", type="unknown", message=told).text = clean("\n".join(reasons))
+def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry]) -> None:
+    case = _add_case(suite, cell, "runs", sum(run.seconds for run in runs))
+    reasons = [f"seed {run.seed}: {run.outcome}: {run.reason}" for run in runs if run.reason]
+    if is_conclusive(sum(run.has_verdict and not run.build_failed for run in runs), len(runs)):
+        SubElement(case, "system-out").text = clean("\n".join([format_counts(runs), *reasons]))
     else:
-        ElementTree.SubElement(case, "system-out").text = clean("\n".join([told, *reasons]))
+        message = f"too few runs were checked ({format_counts(runs)})"
+        SubElement(case, "error", type="unknown", message=message).text = clean("\n".join(reasons))
 
 
-def _failure(
-    suite: ElementTree.Element, cell: str, failure: Failure, made: Sequence[JournalEntry], expected: bool
+def _add_failure_cases(
+    suite: Element,
+    cell: str,
+    runs: Sequence[JournalEntry],
+    current: Sequence[CurrentFailure],
+    past: Sequence[FailureGroup],
 ) -> None:
-    judge = ": ".join(filter(None, (failure.workload, failure.checker)))
-    case = _case(suite, cell, f"{judge}: {failure.rule or failure.kind}")
-    showing = [run for run in made if has_failure(run, failure)]
-    if not showing:
+    # The clearest symptom of a bug varies between runs, so a test keeps the name of its first occurrence in the cell.
+    names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
+    for failure in current:
+        case = _add_case(suite, cell, names.get(failure.failure.group_key) or _test_name(failure.group))
+        _describe_failure(case, failure, runs)
+    for group in past:
+        if not any(group.matches(failure.group) for failure in current):
+            case = _add_case(suite, cell, _test_name(group))
+            if not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
+                SubElement(case, "skipped", message="not checked: too few conclusive runs")
+
+
+def _test_name(group: FailureGroup) -> str:
+    primary = group.primary
+    return ": ".join(filter(None, (primary.workload, primary.checker, primary.rule or primary.kind)))
+
+
+def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[JournalEntry]) -> None:
+    scope = f" across {len(failure.cells)} cells" if len(failure.cells) > 1 else ""
+    frequency = f"in {text_summary.frequency(failure)} conclusive runs{scope}"
+    if failure.expected:
+        SubElement(case, "skipped", message=f"expected: {frequency}")
         return
-    said = f"in {len(showing)} of {runs(len(made))}"
-    if expected:
-        ElementTree.SubElement(case, "skipped", message=f"expected: {said}")
-        return
-    text = next(seen.text for seen in showing[0].failures if seen.failure == failure)
-    told = [f"seed {run.seed}: {run.command}" for run in showing]
-    element = ElementTree.SubElement(case, "failure", type=clean(failure.kind), message=clean(f"{said}: {text}"))
-    element.text = clean("\n".join([text, "", *told]))
+    details = [
+        failure.text,
+        f"Cause: {failure.cause}" if failure.cause not in ("", failure.text) else "",
+        f"Evidence: {text_summary.evidence(failure)}",
+        f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",
+        f"Seeds: {', '.join(str(run.seed) for run in runs if run.shows(failure.group))}",
+        f"Replay: {failure.command}",
+    ]
+    element = SubElement(
+        case, "failure", type=clean(failure.failure.kind), message=clean(f"{frequency}: {failure.text}")
+    )
+    element.text = clean("\n".join(filter(None, details)))

@@ -1,18 +1,10 @@
-"""Tells of a night: the morning text, and files in the night's folder for programs, CI systems and people.
-
-summary.md    the morning text; also appended to $GITHUB_STEP_SUMMARY, where that is set
-night.json    the same for programs (docs/guides/nightly.md)
-junit.xml     a test for each failure that is known, by names that never change
-index.html    the same for people, with the words of each failure
-failures/     folders of failing runs, small enough for an artefact
-"""
+"""Write the outputs of a nightly run: summary.md, night.json, junit.xml, index.html and failures/."""
 
 from __future__ import annotations
 
 import os
-import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -20,72 +12,78 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.nightly.artifacts import collect_artifacts
+from raftstorm.results.nightly.artifacts import collect_artifacts, portable_path
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results
 from raftstorm.results.nightly.html_summary import render_html
 from raftstorm.results.nightly.junit import render_junit
+from raftstorm.results.nightly.markdown_summary import render_markdown
 from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
-from raftstorm.results.nightly.text_summary import canary_found, render_text
+from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
+from raftstorm.results.replay_command import replay_command
 from raftstorm.results.store import write_atomically
-from raftstorm.results.text import encodable, for_terminal, to_json
+from raftstorm.results.text import for_terminal, to_json
 
 FORMAT: Final = 1
-"""Of night.json."""
 STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"
-SOURCES: Final = (Path(), Path(__file__).resolve().parent)
-"""Where git may know the commits: here, and where the bundled node is from."""
 
 
 def write_outputs(
-    folder: Path, earlier: Sequence[Path], expected: Sequence[str], sources: Iterable[Path] = SOURCES
+    result: NightlyResult | Path, earlier: Sequence[Path], expected: Sequence[str], sources: Sequence[Path] = ()
 ) -> str:
-    """The morning text. `earlier`: folders of nights to compare with, in any order. `expected`: failures that are no
-    reason to be red. `sources`: repositories in which commits are counted. Raises StoreError."""
-    night, before = read_result(folder), read_results(one for one in earlier if one.resolve() != folder.resolve())
-    told = compare_results(night, before, expected)
-    told = replace(told, found=[_counted(one, [*sources]) for one in told.found])
-    text = for_terminal(render_text(night, told))
-    summary = _markdown(text)
-    write_atomically(folder / "summary.md", summary)
-    write_atomically(folder / "night.json", msgspec.json.format(to_json(_object(night, told)), indent=1) + b"\n")
-    write_atomically(folder / "junit.xml", render_junit(night, before, expected))
-    write_atomically(folder / "index.html", render_html(night, told, collect_artifacts(folder, told.found)))
-    _to_github(summary)
-    return text
+    """Compare a result with the `earlier` ones, write all outputs, and return the text summary.
+
+    `sources` are the git repositories in which commits are counted. Raises StoreError.
+    """
+    result = read_result(result) if isinstance(result, Path) else result
+    folder = result.folder
+    history = read_results(path for path in earlier if path.resolve() != folder.resolve())
+    comparison = compare_results(result, history, expected)
+    copies = collect_artifacts(folder, comparison.failures)
+    comparison = replace(
+        comparison, failures=[_annotate(each, folder, copies, sources) for each in comparison.failures]
+    )
+    markdown = render_markdown(result, comparison)
+    write_atomically(folder / "summary.md", markdown)
+    write_atomically(folder / "night.json", msgspec.json.format(to_json(_json(result, comparison)), indent=1) + b"\n")
+    write_atomically(folder / "junit.xml", render_junit(result, history, comparison))
+    write_atomically(folder / "index.html", render_html(result, history, comparison, copies))
+    _append_to_job_summary(markdown)
+    return for_terminal(render_text(result, comparison))
 
 
-def _counted(found: CurrentFailure, sources: Iterable[Path]) -> CurrentFailure:
-    if found.before is None:
-        return found
-    return msgspec.structs.replace(found, commits=commits_between(found.before.commit, found.since.commit, sources))
+def _annotate(
+    failure: CurrentFailure, folder: Path, copies: Mapping[str, str], sources: Sequence[Path]
+) -> CurrentFailure:
+    """Add the commit count, and point the replay command at the copy of the run that CI uploads."""
+    artifact = next((copies[run] for run in failure.runs if run in copies), None)
+    return msgspec.structs.replace(
+        failure,
+        commits=failure.before and commits_between(failure.before.commit, failure.since.commit, sources),
+        artifact=artifact,
+        command=replay_command(portable_path(folder / artifact)) if artifact else failure.command,
+    )
 
 
-def _markdown(text: str) -> bytes:
-    """As it is: within a fence that is longer than any in it."""
-    fence = "`" * max(3, 1 + max(map(len, re.findall("`+", text)), default=0))
-    return encodable(f"{fence}text\n{text}\n{fence}\n").encode()
-
-
-def _object(night: NightlyResult, told: Comparison) -> dict[str, Any]:
+def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
     return {
         "format": FORMAT,
-        "began": night.began,
-        "runs": Counter(run.came.value for run in night.runs),
-        "canary": canary_found(night) if night.canary else None,
-        "found": told.found,
-        "missing": told.missing,
-        "slower": told.slower,
+        "began": result.began,
+        "runs": Counter(run.outcome.value for run in result.runs),
+        "canary": result.canary_found,
+        "unchecked": result.coverage_gaps(),
+        "found": comparison.failures,
+        "missing": comparison.absent,
+        "slower": comparison.regressions,
     }
 
 
-def _to_github(summary: bytes) -> None:
-    """Other steps of the job have written there too. Raises StoreError."""
+def _append_to_job_summary(markdown: bytes) -> None:
     path = os.environ.get(STEP_SUMMARY)
     if not path:
         return
     try:
         with Path(path).open("ab") as file:
-            file.write(summary)
+            file.write(markdown)
     except OSError as error:
-        raise StoreError(f"{path}, which {STEP_SUMMARY} names, cannot be written: {error.strerror}.") from error
+        raise StoreError(f"{path} (from ${STEP_SUMMARY}) cannot be written: {error.strerror}.") from error

@@ -1,73 +1,107 @@
-"""Reading nights: their journals, and the pairs that were made on a suspicion."""
+"""Load the results of nightly runs from their directories."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, decode_entries, run_id
+from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_conclusive, run_id
+
+E = TypeVar("E")
 
 JOURNAL: Final = "journal.jsonl"
 PAIRS: Final = "pairs.jsonl"
-"""Lines like the journal's, of an old and a new commit in turn: two with the same cell and seed are a pair."""
+"""Alternating runs of an old and a new commit. Two entries with the same cell and seed form a pair."""
 SHRUNK: Final = "small.jsonl"
-"""Lines that stand in the place of the journal's, of runs that were made small."""
+"""Entries for shrunk runs, which supersede their entries in the main journal."""
+BISECTIONS: Final = "bisect.jsonl"
 
 
 @dataclass(frozen=True)
 class NightlyResult:
     folder: Path
     runs: tuple[JournalEntry, ...]
-    """Without the canary's, in the order in which they ended. Of one that was tried again, the last try; of one that
-    was made small, what is left."""
+    """The latest entry for each run other than the canary's, in order of completion."""
     canary: tuple[JournalEntry, ...] = ()
     pairs: tuple[JournalEntry, ...] = ()
+    bisections: tuple[Bisection, ...] = ()
+    planned_cells: tuple[str, ...] = ()
+    """The cells that should have run. The journal alone does not reveal a cell that never started."""
+    canary_planned: bool = False
 
     @property
-    def judged(self) -> list[JournalEntry]:
-        """Those that could have shown a failure."""
-        return [run for run in self.runs if run.came in (Outcome.VALID, Outcome.INVALID)]
+    def conclusive(self) -> list[JournalEntry]:
+        return [run for run in self.runs if run.has_verdict]
 
     @property
     def began(self) -> str:
         return min((run.ended for run in (*self.runs, *self.canary)), default="")
 
+    @property
+    def canary_found(self) -> bool | None:
+        """True once the canary bug has been detected; None if there is no canary."""
+        if not self.canary and not self.canary_planned:
+            return None
+        return any(run.outcome is Outcome.INVALID for run in self.canary)
+
+    def by_cell(self) -> dict[str, list[JournalEntry]]:
+        cells: dict[str, list[JournalEntry]] = {cell: [] for cell in self.planned_cells}
+        for run in self.runs:
+            cells.setdefault(run.cell, []).append(run)
+        return cells
+
+    def coverage_gaps(self) -> list[str]:
+        """List the reasons why this result cannot pass even if nothing failed."""
+        gaps = ["the canary was not found"] if self.canary_found is False else []
+        cells = self.by_cell()
+        for cell, runs in cells.items():
+            if not runs:
+                gaps.append(f"cell {cell} did not run")
+            elif all(run.build_failed for run in runs):
+                gaps.append(f"cell {cell} was not tested, because its node source does not load")
+            elif not is_conclusive(sum(run.has_verdict for run in runs), len(runs)):
+                gaps.append(f"most runs of cell {cell} were inconclusive")
+        return gaps if cells else [*gaps, "no runs were executed"]
+
 
 def read_result(folder: Path) -> NightlyResult:
-    """Raises StoreError."""
-    small, pairs = (_read(folder / name) if (folder / name).exists() else [] for name in (SHRUNK, PAIRS))
-    ended = _last_tries([*_read(folder / JOURNAL), *small])
+    """Read the journals in one nightly directory. Raises StoreError."""
+    entries = [*read_entries(folder / JOURNAL, JournalEntry), *_read_optional(folder / SHRUNK, JournalEntry)]
+    latest = {run_id(entry): entry for entry in entries}.values()
     return NightlyResult(
         folder,
-        tuple(run for run in ended if not run.canary),
-        tuple(run for run in ended if run.canary),
-        tuple(pairs),
+        tuple(run for run in latest if not run.canary),
+        tuple(run for run in latest if run.canary),
+        _read_optional(folder / PAIRS, JournalEntry),
+        _read_optional(folder / BISECTIONS, Bisection),
     )
 
 
 def read_results(folders: Iterable[Path]) -> list[NightlyResult]:
-    """Oldest first. One that cannot be read, or in which nothing was run, tells nothing."""
-    nights = []
+    """Read several results, oldest first, skipping those that are empty or unreadable."""
+    results = []
     for folder in folders:
         with suppress(StoreError):
-            nights.append(read_result(folder))
-    return sorted((night for night in nights if night.runs), key=lambda night: night.began)
+            results.append(read_result(folder))
+    return sorted((result for result in results if result.runs), key=lambda result: result.began)
 
 
-def _last_tries(ended: Sequence[JournalEntry]) -> list[JournalEntry]:
-    return [*{run_id(one): one for one in ended}.values()]
-
-
-def _read(path: Path) -> list[JournalEntry]:
+def read_entries(path: Path, entry_type: type[E]) -> list[E]:
+    """Read the complete lines of a journal that may still be growing. Raises StoreError."""
     try:
-        return decode_entries(path.read_bytes())
+        content = path.read_bytes()
+        return msgspec.json.Decoder(entry_type).decode_lines(content[: content.rfind(b"\n") + 1])
     except OSError as error:
         raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
-        raise StoreError(f"{path} is not what raftstorm wrote: {error}.") from error
+        raise StoreError(f"{path} is corrupt: {error}.") from error
+
+
+def _read_optional(path: Path, entry_type: type[E]) -> tuple[E, ...]:
+    return tuple(read_entries(path, entry_type)) if path.exists() else ()

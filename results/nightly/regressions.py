@@ -1,6 +1,8 @@
-"""Whether something has become slower. Between nights, times differ so much that comparing them alone finds something
-almost every night. So a comparison with earlier nights only raises a suspicion; what decides is pairs: the old and the
-new version in turn, the same seeds, the same night.
+"""Detect performance regressions.
+
+Timings vary so much from night to night that comparing them directly would raise an alarm almost every time. Such a
+comparison therefore only raises a suspicion. Paired runs confirm it: the old and new versions alternate, with the same
+seeds, in the same session.
 """
 
 from __future__ import annotations
@@ -17,20 +19,20 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_key, version_keys
 
-WORSE: Final = 1.25
-"""The least ratio that is worth telling."""
+MIN_RATIO: Final = 1.25
+"""The smallest slowdown that is reported."""
 RISK: Final = 0.05
-"""Of a false alarm in a night, however many figures were compared."""
-FEWEST: Final = 5
-"""Pairs: fewer cannot exclude chance."""
+"""The probability of a false alarm per nightly run, however many metrics are compared."""
+MIN_SAMPLES: Final = 5
+"""Fewer samples cannot rule out chance."""
 
 
 class Regression(msgspec.Struct, frozen=True):
     cell: str
     figure: str
-    """As record.py names it; of throughput, less is worse."""
+    """The name of the metric (see results/figures.py)."""
     old: float
-    """Medians."""
+    """The median for the old version."""
     new: float
     pairs: int
     before: Revision
@@ -38,52 +40,52 @@ class Regression(msgspec.Struct, frozen=True):
 
 
 def is_slower(pairs: Iterable[tuple[float, float]], *, more_is_better: bool = False, risk: float = RISK) -> bool:
-    """Whether the second of each pair is worse: by a quarter in the median, and more than chance would have it
-    (Wilcoxon's signed-rank test of the ratios, one-sided)."""
+    """Return True if the second values are at least 25% worse in the median, and the difference is significant in a
+    one-sided Wilcoxon signed-rank test of the log ratios.
+    """
     ratios = [old / new if more_is_better else new / old for old, new in pairs if old > 0 and new > 0]
-    if len(ratios) < FEWEST or median(ratios) < WORSE:
+    if len(ratios) < MIN_SAMPLES or median(ratios) < MIN_RATIO:
         return False
-    from scipy.stats import wilcoxon  # half a second, and most nights do not need it
+    from scipy.stats import wilcoxon  # takes half a second to import, and is rarely needed
 
     differences = [log(ratio) for ratio in ratios if ratio != 1]
     return float(wilcoxon(differences, alternative="greater").pvalue) < risk
 
 
-def suspected_regressions(tonight: NightlyResult, earlier: Sequence[NightlyResult]) -> dict[str, list[str]]:
-    """By cell: the figures that look worse than with the version that was tested there last. They are worth making
-    pairs for, and no more."""
-    now, past = _by_cell([tonight]), _by_cell(earlier)
-    found = {}
+def suspected_regressions(current: NightlyResult, earlier: Sequence[NightlyResult]) -> dict[str, list[str]]:
+    """Map each cell to the metrics that look worse than with the version it tested previously."""
+    now, past = _by_cell([current]), _by_cell(earlier)
+    suspects = {}
     for cell, runs in now.items():
         last = version_key(past[cell][-1].tested) if cell in past else None
         if last is not None and last not in version_keys(runs):
             old = [run for run in past[cell] if version_key(run.tested) == last]
-            found[cell] = [
+            suspects[cell] = [
                 name for name in _figures(runs) if _looks_worse(name, _values(old, name), _values(runs, name))
             ]
-    return {cell: figures for cell, figures in found.items() if figures}
+    return {cell: figures for cell, figures in suspects.items() if figures}
 
 
-def _by_cell(nights: Iterable[NightlyResult]) -> dict[str, list[JournalEntry]]:
-    """Those that say anything about times."""
+def _by_cell(results: Iterable[NightlyResult]) -> dict[str, list[JournalEntry]]:
+    """Group the conclusive runs that have metrics by cell."""
     runs: dict[str, list[JournalEntry]] = {}
-    for night in nights:
-        for run in night.judged:
+    for result in results:
+        for run in result.conclusive:
             if run.figures:
                 runs.setdefault(run.cell, []).append(run)
     return runs
 
 
-def confirmed_regressions(tonight: NightlyResult, earlier: Sequence[NightlyResult]) -> list[Regression]:
-    """What the pairs of a night confirm of its suspicions."""
+def confirmed_regressions(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[Regression]:
+    """Return the suspected regressions that the paired runs confirm."""
     compared = [
         (cell, figure, pairs)
-        for cell, figures in suspected_regressions(tonight, earlier).items()
+        for cell, figures in suspected_regressions(current, earlier).items()
         for figure in figures
-        if (pairs := _pairs(tonight, cell, figure))
+        if (pairs := _pairs(current, cell, figure))
     ]
     return [
-        _told(cell, figure, pairs)
+        _regression(cell, figure, pairs)
         for cell, figure, pairs in compared
         if is_slower(
             [(old.figures[figure], new.figures[figure]) for old, new in pairs],
@@ -93,15 +95,15 @@ def confirmed_regressions(tonight: NightlyResult, earlier: Sequence[NightlyResul
     ]
 
 
-def _pairs(tonight: NightlyResult, cell: str, figure: str) -> list[tuple[JournalEntry, JournalEntry]]:
-    """The old version and tonight's, with the same seed."""
-    new = version_keys(run for run in tonight.runs if run.cell == cell)
-    runs = [run for run in tonight.pairs if run.cell == cell and figure in run.figures]
+def _pairs(current: NightlyResult, cell: str, figure: str) -> list[tuple[JournalEntry, JournalEntry]]:
+    """Return (old, new) runs that have the same seed."""
+    new = version_keys(run for run in current.runs if run.cell == cell)
+    runs = [run for run in current.pairs if run.cell == cell and figure in run.figures]
     by_seed = {run.seed: run for run in runs if version_key(run.tested) not in new}
     return [(by_seed[run.seed], run) for run in runs if version_key(run.tested) in new and run.seed in by_seed]
 
 
-def _told(cell: str, figure: str, pairs: Sequence[tuple[JournalEntry, JournalEntry]]) -> Regression:
+def _regression(cell: str, figure: str, pairs: Sequence[tuple[JournalEntry, JournalEntry]]) -> Regression:
     old, new = zip(*pairs, strict=True)
     return Regression(
         cell=cell,
@@ -123,7 +125,7 @@ def _values(runs: Iterable[JournalEntry], name: str) -> list[float]:
 
 
 def _looks_worse(name: str, old: Sequence[float], new: Sequence[float]) -> bool:
-    if min(len(old), len(new)) < FEWEST:
+    if min(len(old), len(new)) < MIN_SAMPLES:
         return False
     ratio = (median(new), median(old)) if name != THROUGHPUT else (median(old), median(new))
-    return ratio[0] >= WORSE * ratio[1] > 0
+    return ratio[0] >= MIN_RATIO * ratio[1] > 0

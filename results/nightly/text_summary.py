@@ -1,179 +1,181 @@
-"""The morning text: what a night has found, on a screen at most, the most urgent first."""
+"""The nightly summary for terminals and notifications, and the phrases that the other formats share with it."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from raftstorm.results.failure import Failure
-from raftstorm.results.figures import THROUGHPUT
+from raftstorm.results.failure import Failure, failure_title
+from raftstorm.results.figures import THROUGHPUT, figure_label
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
-from raftstorm.results.nightly.journal_entry import Outcome
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts, plural
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
-from raftstorm.results.nightly.versions import version_label
+from raftstorm.results.nightly.versions import SHORT, version_label
 from raftstorm.results.report.values import plain
 
-MOST_FOUND: Final = 10
-MOST_MISSING: Final = 4
-MOST_SLOWER: Final = 4
-MOST_COMMANDS: Final = 3
-"""Together with the sentences they fit on 24 lines."""
-WIDEST: Final = 60
+# These limits keep the summary within 24 lines.
+MAX_FAILURES: Final = 8
+MAX_OTHER_ROWS: Final = 3
+MAX_DETAILED: Final = 2
+MAX_WIDTH: Final = 60
 
 
 class Row(NamedTuple):
-    word: str
-    what: str
-    often: str
-    rest: str = ""
+    status: str
+    title: str
+    frequency: str = ""
+    note: str = ""
 
 
-def render_text(night: NightlyResult, news: Comparison) -> str:
-    """Lines for a terminal, without the last line's end."""
-    lines = [*_sentences(night, news), *_table(_rows(night, news))]
-    return "\n".join([*lines, *_commands([one for one in news.found if not one.expected])])
-
-
-def _sentences(night: NightlyResult, news: Comparison) -> Iterable[str]:
-    if night.canary and not canary_found(night):
-        yield f"The canary was not found in {runs(len(night.canary))}: this night could not have found much."
-    if not night.runs:
-        yield "No run was made."
-    elif not night.judged:
-        yield "No run says anything."
-    elif not news.found:
-        yield f"Nothing failed in {runs(len(night.judged))}."
-
-
-def canary_found(night: NightlyResult) -> bool:
-    return any(run.came is Outcome.INVALID for run in night.canary)
-
-
-def _rows(night: NightlyResult, news: Comparison) -> list[Row]:
-    found = [Row(one.word, f"{what(one.failure, news)}, {where(one.cells)}", *count(one)) for one in news.found]
-    missing = [Row(gone(one), what(one.failure, news), absent(one)) for one in news.missing]
-    slower = [Row("SLOWER", figure(one, news.slower), difference(one)) for one in news.slower]
-    return [
-        *_first(found, MOST_FOUND),
-        *_first(missing, MOST_MISSING),
-        *_first(slower, MOST_SLOWER),
-        *_silent(night),
+def render_text(result: NightlyResult, comparison: Comparison) -> str:
+    """Return the summary, most urgent items first, without a trailing newline."""
+    failures, absent, regressions = summary_rows(comparison)
+    rows = [
+        *_truncate(failures, MAX_FAILURES),
+        *_truncate(absent, MAX_OTHER_ROWS),
+        *_truncate(regressions, MAX_OTHER_ROWS),
     ]
+    lines = [f"{headline(result, comparison)}. {format_counts(result.runs)}."]
+    if gaps := result.coverage_gaps():
+        more = [f"{len(gaps) - MAX_OTHER_ROWS} more in index.html"] if len(gaps) > MAX_OTHER_ROWS else []
+        lines.append(f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS] + more)}.")
+        lines += [f"Reason: {reason}" for reason, _ in inconclusive_reasons(result)[:1]]
+    lines += _align(rows)
+    for failure in [failure for failure in comparison.failures if not failure.expected][:MAX_DETAILED]:
+        lines.append(f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}")
+        if failure.bisection is not None:
+            lines.append(f"  {describe_bisection(failure.bisection)}")
+        size = f" ({plain(failure.shrunk_size, MAX_WIDTH)})" if failure.shrunk_size else ""
+        lines.append(f"  replay{size}: {failure.command}")
+    return "\n".join(lines)
 
 
-def _first(rows: Sequence[Row], most: int) -> list[Row]:
-    if len(rows) <= most:
-        return [*rows]
-    return [*rows[: most - 1], Row("", f"and {len(rows) - most + 1} more, in index.html", "")]
+def headline(result: NightlyResult, comparison: Comparison) -> str:
+    expected = sum(failure.expected for failure in comparison.failures)
+    unexpected = len(comparison.failures) - expected
+    counts = {"unexpected failure": unexpected, "expected failure": expected, "regression": len(comparison.regressions)}
+    parts = ["Inconclusive"] if not unexpected and result.coverage_gaps() else []
+    return ", ".join(parts + [plural(count, noun) for noun, count in counts.items() if count]) or "No failures"
 
 
-def _silent(night: NightlyResult) -> list[Row]:
-    """Runs that say nothing are no news, and are not hidden."""
-    came = Counter(run.came for run in night.runs if run.came not in (Outcome.VALID, Outcome.INVALID))
-    if not came:
-        return []
-    each = ", ".join(f"{number} {kind}" for kind, number in came.most_common() if kind is not Outcome.UNKNOWN)
-    return [Row("UNKNOWN", "runs that say nothing", f"{came.total()} of {len(night.runs)}", each)]
+def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row]]:
+    """Return table rows for the current failures, the absent failures and the regressions."""
+    return (
+        [
+            Row(each.status, f"{title(each.failure, comparison)}, {_cells(each.cells)}", frequency(each), origin(each))
+            for each in comparison.failures
+        ],
+        [
+            Row("GONE?" if each.more else "GONE", title(each.failure, comparison), _absence(each))
+            for each in comparison.absent
+        ],
+        [
+            Row("SLOWER", f"{plain(figure_label(each.figure), MAX_WIDTH)}, {_cells([each.cell])}", *_regression(each))
+            for each in comparison.regressions
+        ],
+    )
 
 
-def _table(rows: Sequence[Row]) -> list[str]:
-    """Only counts with something behind them make that column wider."""
-    words, whats = (max((len(row[place]) for row in rows), default=0) for place in (0, 1))
-    counts = max((len(row.often) for row in rows if row.rest), default=0)
-    return [
-        f"{row.word:<{words}}  {row.what:<{whats}}   {row.often:<{counts if row.rest else 0}}   {row.rest}".rstrip()
-        for row in rows
-    ]
+def inconclusive_reasons(result: NightlyResult) -> list[tuple[str, int]]:
+    """Return why runs were inconclusive and how many each reason affects, most frequent first."""
+    runs = (run for run in result.runs if not run.has_verdict)
+    return Counter(plain(f"{run.cell}: {run.reason or run.outcome}", 400) for run in runs).most_common()
 
 
-def _commands(found: Sequence[CurrentFailure]) -> list[str]:
-    """What repeats the most urgent ones."""
-    told = [one for one in found if one.command][:MOST_COMMANDS]
-    return [f"replay{f' {words(one.failure)}' if len(told) > 1 else ''}{_story(one)}: {one.command}" for one in told]
+def title(failure: Failure, comparison: Comparison) -> str:
+    """Name a failure, adding its system or workload if another failure has the same name."""
+    name = failure_title(failure)
+    listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
+    namesakes = [other for other in listed if other != failure and failure_title(other) == name]
+    qualifiers = [failure.system] if any(other.system != failure.system for other in namesakes) else []
+    if any(other.system == failure.system for other in namesakes):
+        qualifiers.append(failure.workload or failure.checker)
+    return f"{name} ({plain(' '.join(qualifiers), 40)})" if qualifiers else name
 
 
-def _story(found: CurrentFailure) -> str:
-    return "" if found.story is None else f" ({plain(found.story, WIDEST)})"
+def frequency(failure: CurrentFailure) -> str:
+    return f"{failure.seen} of {failure.of}"
 
 
-def words(failure: Failure) -> str:
-    """stale read; "votes are kept" broken"""
-    said = plain(failure.rule or failure.kind, WIDEST).replace("-", " ")
-    return f'"{said}" broken' if failure.rule else said
+def evidence(failure: CurrentFailure) -> str:
+    """List the kinds of anomaly that belong to a failure, each with the checkers that reported it."""
+    checkers: dict[str, set[str]] = {}
+    for symptom in failure.group.symptoms:
+        checkers.setdefault(symptom.kind.replace("-", " "), set()).add(symptom.checker)
+    return "; ".join(f"{kind} ({', '.join(sorted(names))})" for kind, names in checkers.items())
 
 
-def what(failure: Failure, news: Comparison) -> str:
-    """With what tells it from others that are called the same."""
-    failures = [one.failure for one in news.found] + [one.failure for one in news.missing]
-    told = Counter(map(words, failures))
-    more = failure.workload or failure.checker
-    return f"{words(failure)} ({plain(more, 30)})" if told[words(failure)] > 1 else words(failure)
+def origin(failure: CurrentFailure) -> str:
+    """Say when a failure appeared, as a `good..bad` range if possible."""
+    bad, good = version_label(failure.since), failure.before and version_label(failure.before)
+    if failure.status is Status.FOUND:
+        return "no earlier results"
+    if failure.status is Status.RARE:
+        return "first occurrence, " + (f"{plain(bad, 40)} passed before" if bad else "version unknown")
+    if not good or not bad:
+        text = f"since {format_day(failure.first_seen)}"
+    else:
+        details = [plural(failure.commits, "commit")] if failure.commits else []
+        details += ["uncommitted changes"] if failure.since.clean is False else []
+        text = f"{plain(good, 40)}..{plain(bad, 40)}" + (f" ({', '.join(details)})" if details else "")
+    return f"{text}, expected" if failure.expected else text
 
 
-def where(cells: Sequence[str]) -> str:
-    """reads/clock; reads (3 cells); 5 cells"""
-    if len(cells) == 1:
-        return plain(cells[0], WIDEST)
-    tables = {cell.partition("/")[0] for cell in cells}
-    return f"{plain(min(tables), WIDEST)} ({len(cells)} cells)" if len(tables) == 1 else f"{len(cells)} cells"
+def describe_bisection(bisection: Bisection) -> str:
+    good, bad = bisection.good[:SHORT], bisection.bad[:SHORT]
+    if bisection.candidates == 0:
+        return f"the failure also occurs at {good}, so it is older than this range"
+    if bisection.candidates > 1:
+        return f"bisection incomplete: {bisection.candidates} candidate commits remain in {good}..{bad}"
+    seeds = "" if bisection.failure.checker == BUILD else f" ({plural(bisection.seeds, 'seed')} per commit)"
+    return f'first bad commit: {bad} "{plain(bisection.subject, 100)}"{seeds}'
 
 
-def count(found: CurrentFailure) -> tuple[str, str]:
-    """How often, and since when."""
-    return f"{found.seen} of {found.of}", f"{since(found)}{', expected' if found.expected else ''}"
+def format_day(timestamp: str) -> str:
+    """Format an ISO 8601 timestamp as "2 December"."""
+    try:
+        date = datetime.fromisoformat(timestamp)
+    except ValueError:
+        return plain(timestamp, 30) or "an unknown date"
+    return f"{date.day} {date:%B}"
 
 
-def since(found: CurrentFailure) -> str:
-    version = version_label(found.since)
-    if found.word is Status.FOUND:
-        return "nobody had looked there before"
-    if found.word is Status.RARE:
-        return "first seen, " + (f"{version} was tested before" if version else "nobody knows which version")
-    if version is None or found.before is None:
-        return f"since {day(found.first_seen)}"
-    again = "again " if found.word is Status.BACK else ""
-    number = found.commits
-    commits = "" if number is None else f" ({number} commit{'' if number == 1 else 's'})"
-    return f"{again}since {plain(version, 40)}{commits}"
-
-
-def gone(missing: AbsentFailure) -> str:
-    return "GONE?" if missing.more else "GONE"
-
-
-def absent(missing: AbsentFailure) -> str:
-    more = f": {missing.more:,} more runs" if missing.more else ""
-    return f"{missing.seen} of {missing.of} before, 0 of {missing.clean} now{more}"
-
-
-def figure(one: Regression, others: Sequence[Regression]) -> str:
-    """first write after kill; with its cell if others have it too"""
-    said = f"{one.figure.removesuffix(' ms')} latency" if one.figure.endswith(" ms") else one.figure
-    same = sum(other.figure == one.figure for other in others)
-    return f"{plain(said, WIDEST)}, {plain(one.cell, WIDEST)}" if same > 1 else plain(said, WIDEST)
-
-
-def difference(one: Regression) -> str:
-    unit = "ms" if one.figure.endswith(" ms") else "answers/s" if one.figure == THROUGHPUT else "s"
-    return f"{_rounded(one.old)} -> {_rounded(one.new)} {unit}   ({one.pairs} pairs)"
-
-
-def _rounded(value: float) -> str:
-    """0.38, 1.7, 67, 2,100"""
+def format_number(value: float) -> str:
+    """Round to two significant digits, as in 0.38, 67 or 2,100."""
     return f"{value:.2g}" if value < 99.5 else f"{float(f'{value:.2g}'):,.0f}"
 
 
-def runs(number: int) -> str:
-    return f"{number:,} run{'' if number == 1 else 's'}"
+def _cells(cells: Sequence[str]) -> str:
+    if len(cells) == 1:
+        return plain(cells[0], MAX_WIDTH)
+    tables = {cell.partition("/")[0] for cell in cells}
+    return f"{plain(min(tables), MAX_WIDTH)} ({len(cells)} cells)" if len(tables) == 1 else f"{len(cells)} cells"
 
 
-def day(moment: str) -> str:
-    """2 December"""
-    try:
-        at = datetime.fromisoformat(moment)
-    except ValueError:
-        return plain(moment, 30) or "an unknown day"
-    return f"{at.day} {at:%B}"
+def _absence(failure: AbsentFailure) -> str:
+    more = f"; {plural(failure.more, 'more run')} to confirm" if failure.more else ""
+    return f"{failure.seen} of {failure.of} before, 0 of {failure.clean} now{more}"
+
+
+def _regression(regression: Regression) -> tuple[str, str]:
+    unit = "ms" if regression.figure.endswith(" ms") else "ops/s" if regression.figure == THROUGHPUT else "s"
+    versions = plain(f"{version_label(regression.before)}..{version_label(regression.since)}", 80)
+    change = f"{format_number(regression.old)} -> {format_number(regression.new)} {unit}"
+    return change, f"{versions} ({regression.pairs} pairs)"
+
+
+def _truncate(rows: Sequence[Row], limit: int) -> list[Row]:
+    if len(rows) <= limit:
+        return [*rows]
+    return [*rows[: limit - 1], Row("", f"and {len(rows) - limit + 1} more in index.html")]
+
+
+def _align(rows: Sequence[Row]) -> list[str]:
+    first, second = (max((len(row[column]) for row in rows), default=0) for column in (0, 1))
+    third = max((len(row.frequency) for row in rows if row.note), default=0)
+    return [
+        f"{row.status:<{first}}  {row.title:<{second}}   {row.frequency:<{third}}   {row.note}".rstrip() for row in rows
+    ]

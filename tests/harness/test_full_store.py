@@ -63,4 +63,4 @@ def test_explore_on_a_full_disk(monkeypatch: pytest.MonkeyPatch, capsys: pytest.
     (finding,) = json.loads(out.splitlines()[-1])["findings"]
     assert finding["run"] is None
     assert finding["command"].startswith("raftstorm run")
-    assert "not kept: " in err
+    assert "not stored: " in err

@@ -1,9 +1,7 @@
-"""A night whose runs are made by the workers of a Dask cluster. The journal stays with the machine that began it.
+"""Run the tasks of a batch on a Dask cluster. The journal stays on the machine that started the batch.
 
-    cluster.py  this machine's side: which workers there are, and a run to one of them and back
-    worker.py   a worker's side: what it can do, and how it makes a run
-    parcel.py   what goes from one to the other: a run with the files that it names, and its folder
-    sources.py  whether both have the same raftstorm
-
-Workers import all but cluster.py.
+executor.py     the client side: finds workers and sends tasks to them
+worker.py       the worker side: reports capabilities and executes tasks
+payload.py      what is transferred: a task with its input files, and its result with the run directory
+fingerprint.py  verifies that both sides have the same raftstorm
 """

@@ -1,8 +1,7 @@
-"""The workers of a Dask cluster, as executors of the standard library.
+"""Connect to a Dask scheduler and run tasks on its workers.
 
-Dask gives a run to another worker when one dies with it. It learns on which machine (raftstorm's sources there are
-known to be the same), and the machine is the one that has least to do. If all workers of a machine stay away, its runs
-go to another one.
+Each task is pinned to the least busy machine that has the required backend and the same build of raftstorm. If a worker
+dies, Dask retries the task on that machine. If the machine stays without workers, the task moves to another one.
 """
 
 from __future__ import annotations
@@ -12,93 +11,87 @@ import logging
 import re
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
+from collections.abc import Callable, Iterator, Mapping, Set
+from concurrent.futures import CancelledError
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
+from functools import cache
 from threading import Event, Lock
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from raftstorm.harness.batch.dask.fingerprint import source_fingerprint
-from raftstorm.harness.batch.dask.payload import Request, Response, packed_node, received
-from raftstorm.harness.batch.local_executors import WorkerDied
+from raftstorm.harness.batch.dask.payload import INPUT_OPTIONS, Request, Response, pack_input, unpack_run
+from raftstorm.harness.batch.local_executors import ThreadExecutor
+from raftstorm.harness.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.nightly.matrix import Cell
-from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.real_run import AT_ONCE
-from raftstorm.harness.nightly.run_result import RunResult
-from raftstorm.harness.nightly.runners import RealCrew, SimulatingCrew
-from raftstorm.results.failure import Failure
+from raftstorm.results.errors import StoreError
 
 try:
     from distributed import Client, KilledWorker, Security, rpc
-except ImportError as error:
-    raise CannotRun("--workers takes Dask, which is not installed: pip install distributed.") from error
 
-ANSWER_S: Final = 10
-LOOK_S: Final = 1.0
-AWAY_S: Final = 60.0
-"""A machine without workers for so long has none any more. One that was restarted is back sooner."""
+    from raftstorm.harness.batch.dask import worker
+except ImportError as error:
+    raise CannotRun("--workers requires Dask, which is not installed: pip install distributed.") from error
+
+CONNECT_TIMEOUT_S: Final = 10
+POLL_INTERVAL_S: Final = 1.0
+OFFLINE_AFTER_S: Final = 60.0
+"""A machine counts as offline after this long without workers. A restarted worker is back sooner."""
 
 
 @dataclass(frozen=True)
 class Machine:
-    """`places`: where nodes can be, by the names of --cluster."""
-
     threads: int
-    places: Set[str]
+    backends: Set[str]
 
 
 @contextmanager
 def connect(address: str) -> Iterator[DaskCluster]:
-    """`address`: of the scheduler. Raises BadInput and CannotRun."""
+    """Connect to the scheduler at `address` and verify its workers. Raises BadInput and CannotRun."""
     if not re.fullmatch(r"[a-z]+://[^/\s]+:\d+", address):
         raise BadInput(f"--workers takes the address of a Dask scheduler, such as tcp://HOST:8786, not {address!r}.")
-    for name in ("distributed", "distributed.client"):  # whatever matters about it is said by us
+    for name in ("distributed", "distributed.client"):  # we report the errors that matter ourselves
         logging.getLogger(name).setLevel(logging.CRITICAL)
     try:
-        asyncio.run(_knock(address))
-        client = Client(address, timeout=ANSWER_S, set_as_default=False)
+        asyncio.run(_verify_scheduler(address))
+        client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:
-        raise CannotRun(f"No Dask scheduler answers at {address}.") from error
+        raise CannotRun(f"No Dask scheduler responds at {address}.") from error
     try:
-        yield DaskCluster(client, address, _machines(client, address))
+        yield DaskCluster(client, address, _discover_machines(client, address))
     finally:
         client.close()
 
 
-async def _knock(address: str) -> None:
-    """Dask's client would wait for ever for something else that listens there. Raises OSError and ValueError."""
-    async with rpc(address, connection_args=Security().get_connection_args("client")) as there:
-        told = await asyncio.wait_for(there.identity(), ANSWER_S)
-    if told["type"] != "Scheduler":
-        raise ValueError(told["type"])
+async def _verify_scheduler(address: str) -> None:
+    """Check that a scheduler is listening. Dask's client would wait forever on any other kind of server."""
+    async with rpc(address, connection_args=Security().get_connection_args("client")) as server:
+        identity = await asyncio.wait_for(server.identity(), CONNECT_TIMEOUT_S)
+    if identity["type"] != "Scheduler":
+        raise ValueError(identity["type"])
 
 
-def _machines(client: Any, address: str) -> Mapping[str, Machine]:
-    """By their hosts. Raises CannotRun where a worker cannot be used."""
-    from raftstorm.harness.batch.dask.worker import Able, tell
-
+def _discover_machines(client: Any, scheduler: str) -> Mapping[str, Machine]:
+    """Group the workers by host. Raises CannotRun if any worker is unusable."""
     with suppress(TimeoutError):
-        client.wait_for_workers(1, timeout=ANSWER_S)  # they may have been started a moment ago
+        client.wait_for_workers(1, timeout=CONNECT_TIMEOUT_S)  # they may still be starting
     machines: dict[str, Machine] = {}
     threads = client.nthreads()
-    for worker, able in client.run(tell, on_error="return").items():
-        if not isinstance(able, Able):
-            raise CannotRun(f"The worker {worker} cannot make runs: {able}.")
-        if able.sources != source_fingerprint():
-            raise CannotRun(f"The worker {worker} has other sources of raftstorm than this machine: install the same.")
-        before = machines.get(_host(worker), Machine(0, able.places))
-        machines[_host(worker)] = Machine(before.threads + threads.get(worker, 1), before.places & able.places)
+    for address, response in client.run(worker.report_capabilities, on_error="return").items():
+        if not isinstance(response, worker.Capabilities):
+            raise CannotRun(f"Worker {address} cannot run raftstorm: {response}.")
+        if response.fingerprint != source_fingerprint():
+            raise CannotRun(f"Worker {address} has a different build of raftstorm: install the same one.")
+        known = machines.get(_host(address), Machine(0, response.backends))
+        machines[_host(address)] = Machine(known.threads + threads.get(address, 1), known.backends & response.backends)
     if not machines:
-        raise CannotRun(f"The Dask scheduler at {address} has no workers.")
+        raise CannotRun(f"The Dask scheduler at {scheduler} has no workers.")
     return machines
 
 
-def _host(worker: str) -> str:
-    return str(urlsplit(worker).hostname)
+def _host(address: str) -> str:
+    return str(urlsplit(address).hostname)
 
 
 class DaskCluster:
@@ -107,120 +100,105 @@ class DaskCluster:
         self._address = address
         self._machines = machines
         self._lock = Lock()
-        self._busy: Counter[str] = Counter()
-        """Runs at each machine."""
-        self._seen_s = dict.fromkeys(machines, time.monotonic())
-        """When each machine had workers."""
-        self._looked_s = time.monotonic()
-        self._packed: dict[str, bytes] = {}
-        """What runs take along, as it was when the first one did, by its path."""
+        self._running: Counter[str] = Counter()
+        self._last_seen_s = dict.fromkeys(machines, time.monotonic())
+        self._last_poll_s = time.monotonic()
+        self._pack_input = cache(pack_input)  # every task gets the files as they were for the first one
 
-    def check(self, cells: Sequence[Cell]) -> None:
-        """Raises BadInput and CannotRun where no worker can make the runs of a cell."""
-        for cell in cells:
-            place = cell.experiment.cluster
-            if place == "ssh":
-                raise BadInput(
-                    f"The cell {cell.name} has hosts of its own, which workers do not reach: leave --workers out."
-                )
-            if not self._able(place):
-                raise CannotRun(
-                    f"The cell {cell.name} needs a Docker engine, and no worker at {self._address} has one."
-                )
+    def check_backend(self, backend: str, subject: str) -> None:
+        """Raise BadInput or CannotRun if no worker supports `backend`. The message starts with `subject`."""
+        if backend not in ("sim", "local", "docker"):
+            raise BadInput(f"{subject} uses the {backend} backend, which cannot be combined with --workers.")
+        if not self._hosts_with(backend):
+            raise CannotRun(f"{subject} needs a Docker engine, and no worker at {self._address} has one.")
 
-    def _able(self, place: str) -> list[str]:
-        return [host for host, machine in self._machines.items() if place in machine.places]
+    def simulation_executor(self) -> Executor:
+        return _DaskExecutor(self, sum(machine.threads for machine in self._machines.values()), len(self._machines))
 
-    def simulating(self, kept: Set[Failure]) -> SimulatingCrew:
-        threads = sum(machine.threads for machine in self._machines.values())
-        return SimulatingCrew(kept, _Hands(self, threads), threads)
+    def real_executor(self) -> Executor:
+        threads = min(machine.threads for machine in self._machines.values())
+        machines = len(self._hosts_with("docker")) or len(self._machines)  # most real runs use Docker if they can
+        return _DaskExecutor(self, threads * machines, machines)
 
-    def real(self, keeps_valid: bool) -> RealCrew:
-        most = min(machine.threads for machine in self._machines.values())
-        machines = len(self._able("docker")) or len(self._machines)  # most nodes are containers, if they can be
-        return RealCrew(keeps_valid, _Hands(self, most * machines), most, machines)
+    def execute(self, function: Callable[[T], R], task: T) -> R:
+        """Run one task on a worker and wait for it. Raises WorkerDied, or CannotRun if no suitable worker is left."""
+        paths = {name: getattr(task.experiment, name) for name in INPUT_OPTIONS}
+        inputs = {name: self._pack_input(path) for name, path in paths.items() if path is not None}
+        response = self._send(function, Request(task, source_fingerprint(), inputs))
+        if response.run_directory is not None:
+            with suppress(StoreError):  # the result still counts, and the caller reports the missing directory
+                unpack_run(task.experiment, response.run_directory)
+        return response.result
 
-    def make(self, work: Callable[..., RunResult], run: PlannedRun, *arguments: Any) -> RunResult:
-        """Raises CannotRun where no worker is left that could, and WorkerDied."""
-        from raftstorm.harness.batch.dask.worker import make
-
-        parcel = self._parcel(run)
+    def _send(self, function: Callable[[T], R], request: Request[T]) -> Response[R]:
         while True:
-            with self._machine(run.experiment.cluster) as host:
-                sent = self._send(host, make, parcel, work, arguments)
-                if self._has_come(sent, host):
-                    try:
-                        return received(run, arguments[0], sent.result())
-                    except KilledWorker as error:  # several died with it
-                        raise WorkerDied from error
-                    except CancelledError:  # the connection to the scheduler broke, and may be back soon
-                        time.sleep(LOOK_S)
+            with self._reserve_host(request.task.experiment.cluster) as host:
+                future = self._submit(host, function, request)
+                if not self._wait(future, host):
+                    continue
+                try:
+                    response: Response[R] = future.result()
+                    return response
+                except KilledWorker as error:  # the task killed several workers in a row
+                    raise WorkerDied from error
+                except CancelledError:  # the connection to the scheduler broke, and may be back soon
+                    time.sleep(POLL_INTERVAL_S)
 
-    def _send(self, host: str, task: Callable[..., Response], *arguments: Any) -> Any:
-        """Raises CannotRun."""
+    def _submit(self, host: str, *arguments: Any) -> Any:
         try:
-            return self._client.submit(task, *arguments, workers=[host], pure=False)
+            return self._client.submit(worker.execute, *arguments, workers=[host], pure=False)
         except Exception as error:
             if self._client.status != "closed":
                 raise
-            raise CannotRun(
-                f"The Dask scheduler at {self._address} has gone: --resume goes on when it is back."
-            ) from error
+            raise CannotRun(f"Lost the Dask scheduler at {self._address}: use --resume once it is back.") from error
 
-    def _parcel(self, run: PlannedRun) -> Request:
-        """Raises BadInput for a changed node that is no longer there."""
-        source, schedule = run.experiment.node_source, None if run.is_simulated else run.experiment.schedule
-        if source is not None and source not in self._packed:
-            self._packed[source] = packed_node(source)
-        if schedule is not None and schedule not in self._packed:
-            self._packed[schedule] = Path(schedule).read_bytes()
-        taken = [None if path is None else self._packed[path] for path in (source, schedule)]
-        return Request(run, source_fingerprint(), *taken)
+    def _hosts_with(self, backend: str) -> list[str]:
+        return [host for host, machine in self._machines.items() if backend in machine.backends]
 
     @contextmanager
-    def _machine(self, place: str) -> Iterator[str]:
-        """The one that has least to do. Raises CannotRun."""
-        there = [host for host in self._able(place) if not self._is_away(host)]
-        if not there:
-            raise CannotRun(f"No worker at {self._address} is left: --resume goes on when there are some.")
+    def _reserve_host(self, backend: str) -> Iterator[str]:
+        online = [host for host in self._hosts_with(backend) if not self._is_offline(host)]
+        if not online:
+            raise CannotRun(f"The Dask scheduler at {self._address} has no workers left: start some and use --resume.")
         with self._lock:
-            # Of equals the first: two versions that are compared in turn meet the same machine.
-            host = min(there, key=lambda host: self._busy[host] / self._machines[host].threads)
-            self._busy[host] += 1
+            # Ties go to the first host, so that both runs of a performance comparison use the same machine.
+            host = min(online, key=lambda host: self._running[host] / self._machines[host].threads)
+            self._running[host] += 1
         try:
             yield host
         finally:
             with self._lock:
-                self._busy[host] -= 1
+                self._running[host] -= 1
 
-    def _has_come(self, sent: Any, host: str) -> bool:
-        """Waits for the result; no longer where the machine is away."""
+    def _wait(self, future: Any, host: str) -> bool:
+        """Wait until the task is done. Returns False if its machine goes offline first."""
         done = Event()
-        sent.add_done_callback(lambda _: done.set())
-        while not done.wait(LOOK_S):
-            if AT_ONCE.is_set():
-                sent.cancel()
-                raise WorkerDied
-            if self._is_away(host):
-                sent.cancel()
+        future.add_done_callback(lambda _: done.set())
+        while not done.wait(POLL_INTERVAL_S):
+            if IS_CANCELLED.get()():
+                future.cancel()
+                raise CancelledError
+            if self._is_offline(host):
+                future.cancel()
                 return False
         return True
 
-    def _is_away(self, host: str) -> bool:
+    def _is_offline(self, host: str) -> bool:
         now_s = time.monotonic()
-        if now_s - self._looked_s > LOOK_S:
-            self._looked_s = now_s
-            with suppress(Exception):  # whatever a client says that has lost its scheduler: there is no news
-                self._seen_s |= {_host(worker): now_s for worker in self._client.nthreads()}
-        return now_s - self._seen_s[host] > AWAY_S
+        if now_s - self._last_poll_s > POLL_INTERVAL_S:
+            self._last_poll_s = now_s
+            with suppress(Exception):  # a client that has lost its scheduler raises many kinds of error
+                self._last_seen_s |= {_host(address): now_s for address in self._client.nthreads()}
+        return now_s - self._last_seen_s[host] > OFFLINE_AFTER_S
 
 
-class _Hands(ThreadPoolExecutor):
-    """Each has a run at a worker, and waits for it."""
+class _DaskExecutor(ThreadExecutor):
+    """Each thread blocks on one Dask task."""
 
-    def __init__(self, cluster: DaskCluster, count: int) -> None:
-        super().__init__(count, thread_name_prefix="hand")
+    def __init__(self, cluster: DaskCluster, capacity: int, machines: int) -> None:
+        super().__init__(capacity)
+        self.machines = machines
         self._cluster = cluster
 
-    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        return super().submit(self._cluster.make, fn, *args, **kwargs)
+    def _execute(self, function: Callable[[T], R], task: T) -> R:
+        return self._cluster.execute(function, task)

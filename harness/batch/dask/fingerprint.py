@@ -1,4 +1,4 @@
-"""Which raftstorm this is: a summary of its Python files, which are all that decides what becomes of a run."""
+"""Hash raftstorm's own source, to verify that Dask workers run the same code as the client."""
 
 from __future__ import annotations
 
@@ -9,17 +9,16 @@ from typing import Final
 
 import raftstorm
 
-ROOMS: Final = ("checkers", "results", "harness", "workloads", "node_image")
+PACKAGES: Final = ("checkers", "results", "harness", "workloads", "node_image")
 
 
 @cache
 def source_fingerprint() -> str:
-    """Those that this process has imported, as far as they have not changed since."""
-    summary = sha256()
+    digest = sha256()
     root = Path(raftstorm.__path__[0])
-    for room in ROOMS:
-        folder = (root / room).resolve()  # in a checkout, rooms are links
+    for package in PACKAGES:
+        folder = (root / package).resolve()  # in a checkout, the packages are symlinks
         for path in sorted(folder.rglob("*.py")):
             content = path.read_bytes()
-            summary.update(f"{room}/{path.relative_to(folder).as_posix()}\0{len(content)}\0".encode() + content)
-    return summary.hexdigest()
+            digest.update(f"{package}/{path.relative_to(folder).as_posix()}\0{len(content)}\0".encode() + content)
+    return digest.hexdigest()

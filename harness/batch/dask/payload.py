@@ -1,127 +1,127 @@
-"""What goes over the wire: a run with the files that its options name, and the folder that it leaves.
+"""Pack a task and its input files for a Dask worker, and the resulting run directory for the client.
 
-A worker has paths of its own. None of them comes back: what is kept says what it would say had this machine made it.
+A worker uses its own paths. They are rewritten on return, so a stored run looks as if the client had executed it.
 """
 
 from __future__ import annotations
 
 import io
-from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping
+from copy import copy
+from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from secrets import token_hex
+from threading import Lock
+from typing import Final, Generic
 from zipfile import ZIP_DEFLATED, ZipFile
 
 import msgspec
 
-from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.run_result import RunResult
-from raftstorm.harness.node.bundle import node_files
+from raftstorm.harness.batch.command_line import run_command
+from raftstorm.harness.batch.runner import R, T
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node.bundle import python_files
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.provenance import identify_system
 from raftstorm.results.errors import StoreError
 from raftstorm.results.junit import write_junit
-from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.report import render
 from raftstorm.results.store import RunFolder
 
 MB: Final = 1_000_000
-MOST_MB: Final = 500
-"""Of a folder that comes back: it is in the memory of both machines."""
-MADE_HERE: Final = ("report.html", "junit.xml")
-"""Large, or full of the worker's paths, and written anew from the others."""
-OWN: Final = ("node-source", "schedule", "results", "name")
-"""Options that are others at the worker."""
+MAX_MB: Final = 500
+"""The size limit for a returned run directory, which both machines hold in memory."""
+REGENERATED: Final = ("report.html", "junit.xml")
+"""The client writes these files again, because they are large or contain the worker's paths."""
+INPUT_OPTIONS: Final = ("node_source", "schedule")
+WORKER_OPTIONS: Final = ("node-source", "schedule", "results", "name")
+"""Options that have different values on the worker."""
+_UNPACK_LOCK: Final = Lock()
 
 
 @dataclass(frozen=True)
-class Request:
-    """`node`, `schedule`: what the options of these names lead to. `sources`: of the raftstorm that planned the run."""
+class Request(Generic[T]):
+    task: T
+    fingerprint: str
+    inputs: Mapping[str, bytes]
+    """The packed content of each of the `INPUT_OPTIONS` that is set."""
 
-    run: PlannedRun
-    sources: str
-    node: bytes | None = None
-    schedule: bytes | None = None
-
-    @property
-    def node_id(self) -> str:
-        assert self.node is not None
-        return sha256(self.node).hexdigest()[:16]
-
-    def unpacked(self, folder: Path, node: Path | None, name: str) -> PlannedRun:
-        """The run as the worker makes it. `node`: where its sources are."""
-        options: dict[str, Any] = {"results": str(folder), "name": name, "node_source": node and str(node)}
-        if self.schedule is not None:
-            path = folder / "schedule.toml"
-            path.write_bytes(self.schedule)
-            options["schedule"] = str(path)
-        return replace(self.run, experiment=msgspec.structs.replace(self.run.experiment, **options))
-
-
-class Response(NamedTuple):
-    """`folder`: packed, if the run is to be kept. `trouble`: why it is not, although it should be."""
-
-    made: RunResult
-    folder: bytes | None
-    trouble: str = ""
+    def unpack(self, folder: Path, cache: Path) -> T:
+        """Return the task with the worker's paths. Its run directory will be created in `folder`."""
+        # Each attempt has a new name: nodes started by a killed worker may still be shutting down.
+        options = {"results": str(folder), "name": f"{self.task.experiment.name}-{token_hex(2)}"}
+        if (schedule := self.inputs.get("schedule")) is not None:
+            (folder / "schedule.toml").write_bytes(schedule)
+            options["schedule"] = str(folder / "schedule.toml")
+        if (source := self.inputs.get("node_source")) is not None:
+            path = cache / f"node-{sha256(source).hexdigest()[:16]}"  # shared by tasks, so that it is imported once
+            with _UNPACK_LOCK:
+                if not path.exists():
+                    _unzip(source, path)
+            options["node_source"] = str(path)
+        task = copy(self.task)
+        vars(task)["experiment"] = msgspec.structs.replace(task.experiment, **options)
+        return task
 
 
-def packed_node(source: str) -> bytes:
-    """Raises BadInput."""
-    return _packed(node_files(Path(source)).items())
+@dataclass(frozen=True)
+class Response(Generic[R]):
+    result: R
+    run_directory: bytes | None = None
 
 
-def _packed(files: Iterable[tuple[str, bytes]]) -> bytes:
-    data = io.BytesIO()
-    with ZipFile(data, "w", ZIP_DEFLATED) as archive:
-        for path, content in files:
-            archive.writestr(path, content)
-    return data.getvalue()
+def pack_input(path: str) -> bytes:
+    """Return the content of a file, or an archive of a source directory. Raises CannotRun."""
+    try:
+        return _zip(python_files(Path(path)).items()) if Path(path).is_dir() else Path(path).read_bytes()
+    except OSError as error:
+        raise CannotRun(f"{path} cannot be sent to the workers: {error.strerror}.") from error
 
 
-def unpack(data: bytes, folder: Path) -> None:
-    """Raises OSError. Nothing is written outside of the folder, whatever the archive says."""
-    with ZipFile(io.BytesIO(data)) as archive:
-        archive.extractall(folder)
+def pack_run(experiment: Experiment) -> bytes | None:
+    """Archive the run directory that a task left behind. Returns None if there is none or it exceeds `MAX_MB`."""
+    root = _run_directory(experiment)
+    paths = [path for path in root.rglob("*") if path.is_file() and path.name not in REGENERATED]
+    if not paths or sum(path.stat().st_size for path in paths) > MAX_MB * MB:
+        return None
+    return _zip((path.relative_to(root).as_posix(), path.read_bytes()) for path in paths)
 
 
-def back(run: PlannedRun, made: RunResult) -> Response:
-    """`run`: as the worker made it."""
-    if made.ended.run is None:
-        return Response(made, None)
-    paths = [path for path in run.folder.rglob("*") if path.is_file() and path.name not in MADE_HERE]
-    size_mb = sum(path.stat().st_size for path in paths) // MB
-    if size_mb > MOST_MB:
-        return Response(made, None, f"its folder has {size_mb} MB, and no more than {MOST_MB} come back from a worker")
-    return Response(made, _packed((path.relative_to(run.folder).as_posix(), path.read_bytes()) for path in paths))
-
-
-def received(run: PlannedRun, tested: Revision, came: Response) -> RunResult:
-    """`run`, `tested`: as they were sent. Its folder is where this machine would have put it."""
-    ended, trouble = came.made.ended, came.trouble
-    tested = msgspec.structs.replace(tested, version=ended.tested.version)  # only the system could tell it
-    ended = msgspec.structs.replace(ended, command=run.command, tested=tested, run=None)
-    if came.folder is not None:
-        try:
-            _keep(run, ended, came.folder)
-            ended = msgspec.structs.replace(ended, run=run.kept)
-        except (OSError, StoreError) as error:
-            trouble = str(error)
-    if trouble:
-        ended = msgspec.structs.replace(ended, reason="; ".join(filter(None, (ended.reason, f"not kept: {trouble}"))))
-    return came.made._replace(ended=ended)
-
-
-def _keep(run: PlannedRun, ended: JournalEntry, data: bytes) -> None:
-    """Raises OSError and StoreError."""
-    unpack(data, run.folder)
-    folder = RunFolder(run.folder)
-    facts = folder.run()
-    given = msgspec.to_builtins(run.experiment)
-    for options in (facts["options"], facts.get("simulation", {}).get("asked", {})):
-        options |= {name: given[name] for name in OWN if name in options}
-    facts |= {"name": folder.name, "command": ended.command, "tested": msgspec.to_builtins(ended.tested)}
-    folder.save_run(facts)
+def unpack_run(experiment: Experiment, archive: bytes) -> None:
+    """Store a returned run where the client would have stored it. Raises StoreError."""
+    folder = RunFolder(_run_directory(experiment))
+    try:
+        _unzip(archive, folder.path)
+    except OSError as error:
+        raise StoreError(f"{folder.path} cannot be written: {error.strerror}.") from error
+    metadata, original = folder.run(), msgspec.to_builtins(experiment)
+    for options in (metadata["options"], metadata.get("simulation", {}).get("asked", {})):
+        options |= {name: original[name] for name in WORKER_OPTIONS if name in options}
+    # Only the client has the git repository, and only the worker could ask the server for its version.
+    tested = metadata.get("tested", {})
+    tested |= {
+        name: value for name, value in msgspec.to_builtins(identify_system(experiment)).items() if value is not None
+    }
+    folder.save_run(metadata | {"name": folder.name, "command": run_command(experiment), "tested": tested})
     if verdict := folder.verdict():
         folder.save_verdict(verdict | {"run": str(folder.path)})
         write_junit(folder.path)
         render(folder.path)
+
+
+def _run_directory(experiment: Experiment) -> Path:
+    return Path(experiment.results) / str(experiment.name)
+
+
+def _zip(files: Iterable[tuple[str, bytes]]) -> bytes:
+    buffer = io.BytesIO()
+    with ZipFile(buffer, "w", ZIP_DEFLATED) as archive:
+        for path, content in files:
+            archive.writestr(path, content)
+    return buffer.getvalue()
+
+
+def _unzip(data: bytes, folder: Path) -> None:
+    with ZipFile(io.BytesIO(data)) as archive:
+        archive.extractall(folder)  # never writes outside `folder`, whatever the archive's paths are

@@ -1,4 +1,4 @@
-"""Nights on a Dask cluster: a scheduler and two workers, all of them processes of this test."""
+"""Batches on a Dask cluster whose scheduler and two workers are child processes of the test."""
 
 from __future__ import annotations
 
@@ -19,10 +19,9 @@ from typing import NamedTuple
 import pytest
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.node.bundle import shipped_source
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, decode_entries, run_id
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
+from raftstorm.results.nightly.reader import read_entries
 from tests.command import command
 
 needs_dask = pytest.mark.skipif(
@@ -30,7 +29,7 @@ needs_dask = pytest.mark.skipif(
 )
 
 WORKERS = (("--no-nanny",), ())
-"""Options of each. The first is killed; the second is as Dask starts them, with a process that looks after it."""
+"""The options of each worker. A test kills the first; the second has a nanny, as by default."""
 RUNS = 8
 NIGHT = """
 [[cell]]
@@ -67,13 +66,13 @@ schedule = "faults.toml"
 FAULTS = '[[fault]]\nkind = "pause"\nat = 1.0\nfor = 0.5\nnodes = ["n1"]\n'
 
 
-class DaskCluster(NamedTuple):
+class Cluster(NamedTuple):
     address: str
     workers: list[subprocess.Popen[bytes]]
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DaskCluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("dask")
     with ExitStack() as stack:
         address = stack.enter_context(scheduler(folder))
@@ -82,16 +81,16 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DaskCluster]:
 
         with Client(address, set_as_default=False) as client:
             client.wait_for_workers(len(WORKERS), timeout=120)
-        yield DaskCluster(address, workers)
+        yield Cluster(address, workers)
 
 
 @contextmanager
 def scheduler(folder: Path) -> Iterator[str]:
-    """Its address."""
+    """Start a scheduler and yield its address."""
     file = folder / "scheduler.json"
 
     def address() -> str:
-        """Nothing while the file is not there, or written in part."""
+        """Return an empty string until the file is complete."""
         with suppress(OSError, ValueError):
             return str(json.loads(file.read_bytes())["address"])
         return ""
@@ -107,14 +106,14 @@ def worker(folder: Path, address: str, *options: str) -> AbstractContextManager[
 
 @contextmanager
 def dask(folder: Path, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
-    """With what it starts itself it is a group of its own."""
+    """Run a Dask command in its own process group."""
     whole = [sys.executable, "-m", "dask", *arguments, "--host", "127.0.0.1", "--no-dashboard"]
-    calm = {
+    environment = {
         **os.environ,
         "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",
-    }  # else they look a hundred times a second
+    }  # the profiler would sample a hundred times a second
     with (folder / "log").open("ab") as log:
-        process = subprocess.Popen(whole, stdout=log, stderr=log, start_new_session=True, env=calm)
+        process = subprocess.Popen(whole, stdout=log, stderr=log, start_new_session=True, env=environment)
     try:
         yield process
     finally:
@@ -127,8 +126,8 @@ def kill(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
-def until(holds: Callable[[], bool], most_s: float = 120) -> None:
-    end_s = time.monotonic() + most_s
+def until(holds: Callable[[], bool], timeout_s: float = 120) -> None:
+    end_s = time.monotonic() + timeout_s
     while not holds():
         assert time.monotonic() < end_s
         time.sleep(0.05)
@@ -136,28 +135,28 @@ def until(holds: Callable[[], bool], most_s: float = 120) -> None:
 
 def journal() -> list[JournalEntry]:
     return [
-        ended for path in Path("results/nights").glob("2*/journal.jsonl") for ended in decode_entries(path.read_bytes())
+        ended for path in Path("results/nights").glob("2*/journal.jsonl") for ended in read_entries(path, JournalEntry)
     ]
 
 
 @needs_dask
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_a_worker_that_is_killed_costs_no_run_and_none_is_made_twice(cluster: DaskCluster) -> None:
+def test_killed_worker_neither_loses_nor_repeats_a_run(cluster: Cluster) -> None:
     Path("night.toml").write_text(NIGHT.format(runs=RUNS))
     Path("faults.toml").write_text(FAULTS)
     Path("our_node").symlink_to(shipped_source())
     arguments = [sys.executable, "-m", "raftstorm", "nightly", "night.toml", "--workers", cluster.address]
-    with Path("said").open("wb") as said:
-        night = subprocess.Popen(arguments, stdout=said, stderr=said)
+    with Path("output").open("wb") as output:
+        night = subprocess.Popen(arguments, stdout=output, stderr=output)
     until(lambda: len(journal()) >= 3 or night.poll() is not None)
     kill(cluster.workers[0])
-    assert night.wait() == 1, Path("said").read_text()
+    assert night.wait() == 1, Path("output").read_text()
     ended = {run_id(one): one for one in journal()}
     assert len(ended) == len(journal())
     assert set(ended) == {("changed", 0), ("real", 0)} | {("quick", number) for number in range(RUNS)}
     found = ended.pop(("changed", 0))
-    assert {one.came for one in ended.values()} == {Outcome.VALID}
-    assert found.came is Outcome.INVALID
+    assert {one.outcome for one in ended.values()} == {Outcome.VALID}
+    assert found.outcome is Outcome.INVALID
     assert found.run is not None
     assert found.command.endswith("--node-source our_node")
     (folder,) = Path("results/nights").glob(f"2*/{found.run}")
@@ -168,59 +167,62 @@ def test_a_worker_that_is_killed_costs_no_run_and_none_is_made_twice(cluster: Da
 
 
 @needs_dask
-def test_workers_may_come_a_moment_after_their_scheduler(tmp_path: Path) -> None:
+def test_workers_may_start_after_the_scheduler(tmp_path: Path) -> None:
     from raftstorm.harness.batch.dask.executor import connect
 
     with scheduler(tmp_path) as address, worker(tmp_path, address, "--no-nanny"), connect(address) as cluster:
-        cluster.check([Cell("a", Experiment(cluster="sim"), None, 1)])
+        cluster.check_backend("sim", "Cell a")
 
 
 @needs_dask
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_workers_with_other_sources_are_refused(
-    cluster: DaskCluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def test_workers_with_a_different_build_are_refused(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     Path("night.toml").write_text('[[cell]]\nname = "a"\ncluster = "sim"\n')
-    monkeypatch.setattr("raftstorm.harness.batch.dask.executor.own_sources", lambda: "changed")
+    monkeypatch.setattr("raftstorm.harness.batch.dask.executor.source_fingerprint", lambda: "changed")
     assert command("nightly", "night.toml", "--workers", cluster.address) == 3
-    said = capsys.readouterr().err
-    assert re.fullmatch(r"raftstorm: The worker tcp\S+ has other sources of raftstorm than this machine: .*\n", said)
+    output = capsys.readouterr().err
+    assert re.fullmatch(r"raftstorm: Worker tcp\S+ has a different build of raftstorm: .*\n", output)
     assert not Path("results").exists()
 
 
 @needs_dask
 @pytest.mark.parametrize(
-    ("place", "why"),
+    ("backend", "message"),
     [
-        ("docker", "The cell a needs a Docker engine, and no worker at tcp://HOST:8786 has one."),
-        ("ssh", "The cell a has hosts of its own, which workers do not reach: leave --workers out."),
+        ("docker", "Cell a needs a Docker engine, and no worker at tcp://HOST:8786 has one."),
+        ("ssh", "Cell a uses the ssh backend, which cannot be combined with --workers."),
     ],
 )
-def test_a_cell_that_no_worker_can_make(place: str, why: str) -> None:
+def test_unsupported_backend(backend: str, message: str) -> None:
     from raftstorm.harness.batch.dask.executor import DaskCluster, Machine
 
     workers = DaskCluster(None, "tcp://HOST:8786", {"one": Machine(2, {"sim", "local"})})
-    workers.check([Cell("b", Experiment(cluster=fine), None, 1) for fine in ("sim", "local")])
+    for supported in ("sim", "local"):
+        workers.check_backend(supported, "Cell b")
     with pytest.raises(RaftstormError) as error:
-        workers.check([Cell("a", Experiment(cluster=place), None, 1)])
-    assert str(error.value) == why
+        workers.check_backend(backend, "Cell a")
+    assert str(error.value) == message
 
 
-def test_without_the_extra(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_dask_not_installed(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)
     monkeypatch.delitem(sys.modules, "raftstorm.harness.batch.dask.executor", raising=False)
     assert command("nightly", "night.toml", "--workers", "tcp://127.0.0.1:8786") == 3
     assert capsys.readouterr().err == (
-        "raftstorm: --workers takes Dask, which is not installed: pip install distributed.\n"
+        "raftstorm: --workers requires Dask, which is not installed: pip install distributed.\n"
     )
 
 
 @needs_dask
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
 @pytest.mark.parametrize("listens", [False, True])
-def test_nobody_who_answers(listens: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    """Whether nobody listens, or something that is no scheduler and says nothing."""
-    monkeypatch.setattr("raftstorm.harness.batch.dask.executor.ANSWER_S", 1)
+def test_unresponsive_scheduler(
+    listens: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The port is either closed or belongs to a server that never responds."""
+    monkeypatch.setattr("raftstorm.harness.batch.dask.executor.CONNECT_TIMEOUT_S", 1)
     Path("night.toml").write_text('[[cell]]\nname = "a"\ncluster = "sim"\n')
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
@@ -228,13 +230,28 @@ def test_nobody_who_answers(listens: bool, monkeypatch: pytest.MonkeyPatch, caps
             other.listen()
         address = f"tcp://127.0.0.1:{other.getsockname()[1]}"
         assert command("nightly", "night.toml", "--workers", address) == 3
-    assert capsys.readouterr().err == f"raftstorm: No Dask scheduler answers at {address}.\n"
+    assert capsys.readouterr().err == f"raftstorm: No Dask scheduler responds at {address}.\n"
     assert not Path("results").exists()
 
 
 @needs_dask
-def test_what_is_no_address(capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_address(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("nightly", "night.toml", "--workers", "here") == 3
     assert capsys.readouterr().err == (
         "raftstorm: --workers takes the address of a Dask scheduler, such as tcp://HOST:8786, not 'here'.\n"
     )
+
+
+@needs_dask
+@pytest.mark.usefixtures("in_a_folder_of_its_own")
+def test_explore_finds_the_same_failures_on_workers(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("our_node").symlink_to(shipped_source())
+    options = ["--bug", "never-sync", "--node-source", "our_node", "--seed", "1", "--runs", "2", "--time-limit", "2"]
+
+    def digests(*executor: str) -> dict[int, str]:
+        assert command("explore", *options, *executor, "--keep-going", "--json") == 1
+        findings = json.loads(capsys.readouterr().out)["findings"]
+        assert all(Path(finding["run"], "report.html").exists() for finding in findings)
+        return {finding["seed"]: finding["digest"] for finding in findings}
+
+    assert digests("--name", "remote", "--workers", cluster.address) == digests("--name", "local", "--jobs", "1")

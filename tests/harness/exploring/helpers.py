@@ -1,4 +1,4 @@
-"""Small trials, and made-up outcomes."""
+"""Small experiments and fake outcomes for the tests of this package."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import build_experiment
 
 BUGGY: Final = {"bug": "short-majority"}
-"""Two of five elect a leader: most seeds show it."""
-MOST_SEEDS: Final = 30
+"""Two votes out of five elect a leader, which most seeds expose."""
+MAX_SEEDS: Final = 30
 
 FOUND: Final = Finding("simulation", "safety", "at 1.000 s: election safety: n1 and n2 both lead term 3")
 
@@ -26,13 +26,13 @@ def experiment(**options: Any) -> Experiment:
 
 def first_finding(**options: Any) -> tuple[Experiment, Outcome]:
     """The first seed that fails."""
-    for seed in range(1, MOST_SEEDS):
+    for seed in range(1, MAX_SEEDS):
         tried = experiment(seed=seed, **options)
         outcome = run_trial(Trial(tried))
-        assert outcome.trouble is None
+        assert outcome.error is None
         if outcome.findings:
             return tried, outcome
-    raise AssertionError(f"{options} is not found in {MOST_SEEDS} seeds")
+    raise AssertionError(f"{options} is not found in {MAX_SEEDS} seeds")
 
 
 def outcome(seed: int = 1, *, found: bool = False, states: tuple[int, ...] = (), **facts: Any) -> Outcome:

@@ -1,4 +1,4 @@
-"""Steps in curves that are known: found where they are, and nowhere else."""
+"""The change-point search on synthetic probability curves."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from raftstorm.harness.exploring.change_point import (
     RESOLUTION_NS,
     STEP_SIGNIFICANCE,
     ChangePointSearch,
+    Inconclusive,
     Sampler,
     describe_curve,
     initial_fork_times,
@@ -23,11 +24,11 @@ from raftstorm.results.failure_curve import Point, Step
 SHOWED_S = 12.0
 
 Likely = Callable[[float], float]
-"""How likely a failure is that shows at SHOWED_S, from this time on."""
+"""Maps a fork time to the probability of the failure."""
 
 
-def asked(likely: Likely, seed: int) -> Sampler:
-    """Each try is drawn anew, as a simulated one is."""
+def sampler(likely: Likely, seed: int) -> Sampler:
+    """Sample every fork independently."""
     rng = Random(seed)
 
     def ask(moments_ns: Sequence[int], salts: Sequence[int]) -> dict[int, tuple[int, int]]:
@@ -36,17 +37,17 @@ def asked(likely: Likely, seed: int) -> Sampler:
     return ask
 
 
-def searched(likely: Likely, seed: int = 1) -> tuple[ChangePointSearch, Step | None]:
-    search = ChangePointSearch(asked(likely, seed), round(0.5 * NS), round(SHOWED_S * NS))
+def run_search(likely: Likely, seed: int = 1) -> tuple[ChangePointSearch, Step | None]:
+    search = ChangePointSearch(sampler(likely, seed), round(0.5 * NS), round(SHOWED_S * NS))
     return search, search.step()
 
 
 @pytest.mark.parametrize("at_s", [0.8, 3.14159, 9.0, 11.2, 11.93])
 @pytest.mark.parametrize(("before", "after"), [(0.0, 1.0), (0.1, 0.9), (0.4, 1.0)])
-def test_a_step_is_found_where_it_is(at_s: float, before: float, after: float) -> None:
+def test_step_is_located(at_s: float, before: float, after: float) -> None:
     found = 0
     for seed in range(20):
-        search, step = searched(lambda time_s: before if time_s < at_s else after, seed)
+        search, step = run_search(lambda time_s: before if time_s < at_s else after, seed)
         assert len(search.points) <= MAX_POINTS
         if step is not None:
             assert step.before.at_s <= at_s <= step.after.at_s
@@ -66,12 +67,12 @@ def test_a_step_is_found_where_it_is(at_s: float, before: float, after: float) -
     ],
     ids=["seldom", "half", "always", "rising", "falling"],
 )
-def test_without_a_step_there_is_none(likely: Likely) -> None:
-    assert [seed for seed in range(300) if searched(likely, seed)[1] is not None] == []
+def test_smooth_curve_has_no_step(likely: Likely) -> None:
+    assert [seed for seed in range(300) if run_search(likely, seed)[1] is not None] == []
 
 
 @pytest.mark.parametrize("at_s", [3.0, 9.0, 11.9])
-def test_how_many_tries_there_will_be(at_s: float) -> None:
+def test_expected_fork_count(at_s: float) -> None:
     begun, expected = 0, []
 
     def ask(moments_ns: Sequence[int], salts: Sequence[int]) -> dict[int, tuple[int, int]]:
@@ -79,19 +80,19 @@ def test_how_many_tries_there_will_be(at_s: float) -> None:
         begun += len(moments_ns) * len(salts)
         expected.append(search.expected)
         assert begun <= expected[-1]
-        return asked(lambda time_s: float(time_s > at_s), begun)(moments_ns, salts)
+        return sampler(lambda time_s: float(time_s > at_s), begun)(moments_ns, salts)
 
     search = ChangePointSearch(ask, round(0.5 * NS), round(SHOWED_S * NS))
     assert search.step() is not None
     assert expected[0] < 2 * begun
 
 
-def test_first_moments_are_closer_the_closer_it_comes() -> None:
+def test_initial_times_are_denser_near_the_failure() -> None:
     assert initial_fork_times(round(0.5 * NS), 2 * NS) == [round(at_s * NS) for at_s in (0.5, 1.2, 1.6, 1.8, 1.9, 1.95)]
     assert initial_fork_times(round(1.98 * NS), 2 * NS) == [round(1.98 * NS)], "there is always one"
 
 
-def test_chance_is_that_of_fishers_exact_test() -> None:
+def test_p_value_matches_fishers_exact_test() -> None:
     """The lady tasting tea (Fisher, The Design of Experiments, 1935, chapter 2): 1 of 70 for all four cups, 17 of 70
     for three or more."""
     assert rise_p_value(Point(1, 0, 4), Point(2, 4, 4)) == pytest.approx(1 / 70)
@@ -105,26 +106,33 @@ def test_chance_is_that_of_fishers_exact_test() -> None:
 
 
 @pytest.mark.parametrize(
-    ("shares", "says"),
+    ("shares", "message"),
     [
         ((30, 29, 30), "inevitable from the start"),
         ((2, 3, 1), "chance to the end"),
-        ((23, 20, 27), "can be chance"),
-        ((2, 16, 28), "more and more likely"),
+        ((23, 20, 27), "could be chance"),
+        ((2, 16, 28), "gradually became more likely"),
     ],
 )
-def test_no_step_is_an_answer(shares: Sequence[int], says: str) -> None:
+def test_curve_without_a_step_is_described(shares: Sequence[int], message: str) -> None:
     points = [Point(at_s, came, 30) for at_s, came in enumerate(shares)]
-    assert describe_curve(points, None, 2.05).startswith("No step: ")
-    assert says in describe_curve(points, None, 2.05)
+    assert describe_curve(points, None, 2.05).startswith("No decisive moment: ")
+    assert message in describe_curve(points, None, 2.05)
 
 
-def test_a_step_is_inevitable_only_where_it_always_comes() -> None:
+def test_inevitable_requires_a_high_probability() -> None:
     before, after = Point(3.1, 4, 30), Point(3.11, 30, 30)
     assert describe_curve([before, after], Step(before, after, 1e-9), 4.0).startswith(
-        "It became inevitable between 3.100 and"
+        "The failure became inevitable between 3.100 and"
     )
     after = Point(3.11, 20, 30)
     assert describe_curve([before, after], Step(before, after, 1e-4), 4.0).startswith(
-        "It became more likely between 3.100 and"
+        "The failure became more likely between 3.100 and"
     )
+
+
+@pytest.mark.parametrize("finished", [0, 3])
+def test_search_is_inconclusive_if_most_forks_crash(finished: int) -> None:
+    search = ChangePointSearch(lambda times_ns, salts: dict.fromkeys(times_ns, (0, finished)), 0, 2 * NS)
+    with pytest.raises(Inconclusive, match="timed out or crashed"):
+        search.step()

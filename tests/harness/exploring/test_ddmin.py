@@ -1,4 +1,4 @@
-"""Delta debugging: what is left fails, and nothing of it can be taken away."""
+"""Delta debugging returns a 1-minimal failing list."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ def first(fails: Fails) -> Callable[[Sequence[Sequence[int]]], int | None]:
 
 
 @pytest.mark.parametrize("needed", [set(), {0}, {99}, {3, 4}, {0, 50, 99}, {7, 8, 9, 60, 61}])
-def test_what_is_needed_is_what_is_left(needed: set[int]) -> None:
+def test_only_the_needed_items_remain(needed: set[int]) -> None:
     assert ddmin(range(100), first(lambda items: needed <= set(items))) == sorted(needed)
 
 
-def test_nothing_at_all_is_only_tried_where_it_may_be() -> None:
+def test_empty_list_can_be_excluded() -> None:
     tried: list[Sequence[int]] = []
 
     def fails(items: Sequence[int]) -> bool:
@@ -34,7 +34,7 @@ def test_nothing_at_all_is_only_tried_where_it_may_be() -> None:
 
 
 @given(st.lists(st.sets(st.integers(0, 19), min_size=1, max_size=4), min_size=1, max_size=3))
-def test_what_is_left_is_1_minimal(enough: list[set[int]]) -> None:
+def test_result_is_1_minimal(enough: list[set[int]]) -> None:
     """It fails with any of several sets of items."""
 
     def fails(items: Sequence[int]) -> bool:

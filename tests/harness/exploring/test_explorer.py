@@ -1,4 +1,4 @@
-"""The search itself, over made-up trials: where it ends, what it keeps, how it goes on."""
+"""Stopping, journaling and resuming a search, with fake trials."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.batch.runner import Pool
+from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.search_store import SearchSettings, SearchStore, create_search, open_search
@@ -17,12 +19,12 @@ from tests.harness.exploring.helpers import experiment, outcome
 Work = Callable[[Trial], Outcome]
 
 
-def book(folder: Path) -> SearchStore:
+def store(folder: Path) -> SearchStore:
     return create_search(folder, SearchSettings(options={}, first_seed=10, version="0"))
 
 
 def work(trial: Trial) -> Outcome:
-    """Every fifth number is a finding; each trial is at a state of its own and at one that all are at."""
+    """Fail every fifth trial. Each trial reaches one shared state and one unique state."""
     seed = trial.experiment.seed or 0
     return outcome(
         seed,
@@ -34,68 +36,70 @@ def work(trial: Trial) -> Outcome:
 
 
 def explore(
-    kept: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
+    search: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
 ) -> tuple[Explorer, list[Outcome]]:
-    explorer = Explorer(experiment(), kept, ends=lambda begun: begun >= runs, keep_going=keep_going)
-    with Pool(1, work) as pool:
-        return explorer, [found for _, found in explorer.explore(pool, lambda: None)]
+    explorer = Explorer(experiment(), search, keep_going=keep_going)
+    return explorer, [
+        found for _, found in explorer.explore(BatchRunner(InlineExecutor(), work), BatchProgress(), runs)
+    ]
 
 
-def test_it_stops_at_the_first_finding(tmp_path: Path) -> None:
-    explorer, found = explore(book(tmp_path / "a"), 100)
+def test_stops_at_the_first_failure(tmp_path: Path) -> None:
+    explorer, found = explore(store(tmp_path / "a"), 100)
     assert [outcome.seed for outcome in found] == [14]
-    assert explorer.tally.runs == 5
-    assert explorer.tally.states == 6
-    assert explorer.tally.faults["kill"] == 10
-    assert explorer.tally.virtual_s == 100.0
+    assert explorer.totals.runs == 5
+    assert len(explorer.totals.states) == 6
+    assert explorer.totals.faults["kill"] == 10
+    assert explorer.totals.virtual_s == 100.0
 
 
-def test_it_keeps_going_where_it_is_told_to(tmp_path: Path) -> None:
-    explorer, found = explore(book(tmp_path / "a"), 12, keep_going=True)
+def test_keep_going(tmp_path: Path) -> None:
+    explorer, found = explore(store(tmp_path / "a"), 12, keep_going=True)
     assert [outcome.seed for outcome in found] == [14, 19]
-    assert explorer.tally.runs == 12
+    assert explorer.totals.runs == 12
 
 
-def test_a_search_that_was_stopped_goes_on_as_if_it_had_not_been(tmp_path: Path) -> None:
-    whole, stopped = book(tmp_path / "whole"), book(tmp_path / "stopped")
+def test_resumed_search_equals_an_uninterrupted_one(tmp_path: Path) -> None:
+    whole, stopped = store(tmp_path / "whole"), store(tmp_path / "stopped")
     expected, _ = explore(whole, 20, keep_going=True)
     for _ in range(4):
         resumed, _ = explore(open_search(stopped.folder), 5, keep_going=True)
-    assert list(whole.outcomes()) == list(open_search(stopped.folder).outcomes())
-    assert resumed.tally == expected.tally
+    assert list(whole.journal.read()) == list(open_search(stopped.folder).journal.read())
+    assert resumed.totals == expected.totals
 
 
-def test_a_line_that_was_cut_off_is_tried_again(tmp_path: Path) -> None:
-    kept = book(tmp_path / "a")
-    explore(kept, 3)
-    path = kept.folder / "trials.jsonl"
+def test_incomplete_entry_is_repeated(tmp_path: Path) -> None:
+    search = store(tmp_path / "a")
+    explore(search, 3)
+    path = search.folder / "trials.jsonl"
     path.write_bytes(path.read_bytes()[:-20])
-    explore(open_search(kept.folder), 2)
-    assert [outcome.number for outcome in open_search(kept.folder).outcomes()] == [0, 1, 2, 3]
+    explore(open_search(search.folder), 2)
+    assert [outcome.number for outcome in open_search(search.folder).journal.read()] == [0, 1, 2, 3]
 
 
-def test_trouble_is_no_finding_and_is_told(tmp_path: Path) -> None:
+def test_harness_error_makes_the_search_inconclusive(tmp_path: Path) -> None:
     def fails(trial: Trial) -> Outcome:
-        return outcome(trial.experiment.seed or 0, number=trial.number, trouble="a traceback")
+        return outcome(trial.experiment.seed or 0, number=trial.number, error="a traceback")
 
-    explorer, found = explore(book(tmp_path / "a"), 3, work=fails)
+    explorer, found = explore(store(tmp_path / "a"), 3, work=fails)
     assert not found
-    assert len(explorer.tally.troubles) == 3
+    assert len(explorer.totals.errors) == 3
+    assert explorer.totals.verdict == "unknown"
 
 
-def test_a_folder_that_holds_no_search(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="holds no search"):
+def test_invalid_search_directory(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="not a search directory"):
         open_search(tmp_path)
     (tmp_path / "explore.json").write_text("{}")
-    with pytest.raises(BadInput, match="not what raftstorm wrote"):
+    with pytest.raises(BadInput, match="is corrupt"):
         open_search(tmp_path)
-    book(tmp_path / "a")
+    store(tmp_path / "a")
     with pytest.raises(BadInput, match="exists: choose another"):
-        book(tmp_path / "a")
+        store(tmp_path / "a")
 
 
-def test_lines_that_are_something_else(tmp_path: Path) -> None:
-    kept = book(tmp_path / "a")
-    (kept.folder / "trials.jsonl").write_text('{"seed": 1}\n')
+def test_corrupt_journal(tmp_path: Path) -> None:
+    search = store(tmp_path / "a")
+    (search.folder / "trials.jsonl").write_text('{"seed": 1}\n')
     with pytest.raises(BadInput, match="line 1"):
-        list(kept.outcomes())
+        list(search.journal.read())

@@ -1,4 +1,4 @@
-"""`raftstorm bugs hunt`: the matrix, over made-up trials; one real bug; and runs on Docker, played by a fake."""
+"""`raftstorm bugs hunt` with fake trials, one simulated bug, and a fake Docker backend."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.runner import Pool
-from raftstorm.harness.cli.hunt import DockerWork
+from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.runner import BatchRunner
+from raftstorm.harness.cli.hunt import DockerTrials
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.hunt import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.exploring.trial import Outcome, Trial
@@ -45,17 +47,17 @@ class Clock:
         return outcome(seed, found=seed >= FOUND_AT[bug], number=trial.number)
 
 
-def hunted(
+def run_hunt(
     clock: Clock, *, seconds_per_bug: float = 100, stops: Callable[[], bool] = lambda: False, runs: int | None = None
 ) -> dict[str | None, BugResult]:
     record = HuntStore(Path("hunt.jsonl"), HUNTING)
-    hunt = Hunt(experiment(), 1, record, seconds_per_bug, lambda: clock.s, stops, runs)
-    with Pool(1, clock) as pool:
-        return {row.bug: row for row in hunt.hunt(list(FOUND_AT), pool, lambda row: None)}
+    hunt = Hunt(experiment(), record, seconds_per_bug, runs)
+    progress = BatchProgress(now_s=lambda: clock.s, interrupted=stops)
+    return {row.bug: row for row in hunt.run(list(FOUND_AT), BatchRunner(InlineExecutor(), clock), progress)}
 
 
-def test_the_matrix() -> None:
-    rows = hunted(Clock())
+def test_results_per_bug() -> None:
+    rows = run_hunt(Clock())
     assert list(rows) == ["easy", "hard", "too-hard", None]
     assert {bug: (row.runs, row.wall_s, row.found is not None) for bug, row in rows.items()} == {
         "easy": (1, 10, True),
@@ -69,8 +71,8 @@ def test_the_matrix() -> None:
     assert result_json(rows[None], None)["found"] is False
 
 
-def test_runs_are_limited_where_they_shall_be() -> None:
-    assert {bug: row.runs for bug, row in hunted(Clock(), runs=3).items()} == {
+def test_run_limit() -> None:
+    assert {bug: row.runs for bug, row in run_hunt(Clock(), runs=3).items()} == {
         "easy": 1,
         "hard": 3,
         "too-hard": 3,
@@ -78,12 +80,12 @@ def test_runs_are_limited_where_they_shall_be() -> None:
     }
 
 
-def test_a_hunt_goes_on_where_it_was_stopped() -> None:
+def test_interrupted_hunt_resumes() -> None:
     """Nothing is tried twice, the time of earlier sessions counts, and the table is that of a hunt that was not
     stopped."""
     first, second = Clock(), Clock()
-    assert set(hunted(first, stops=lambda: len(first.tried) >= 4)) == {"easy"}
-    rows = hunted(second)
+    assert set(run_hunt(first, stops=lambda: len(first.tried) >= 4)) == {"easy"}
+    rows = run_hunt(second)
     tried = first.tried + second.tried
     assert len(tried) == len(set(tried)) == 28
     assert {bug: (row.runs, row.wall_s) for bug, row in rows.items()} == {
@@ -93,31 +95,30 @@ def test_a_hunt_goes_on_where_it_was_stopped() -> None:
         None: (10, 100),
     }
     third = Clock()
-    assert hunted(third).keys() == rows.keys()
+    assert run_hunt(third).keys() == rows.keys()
     assert not third.tried
 
 
-def test_a_line_that_was_cut_off_is_tried_again() -> None:
-    hunted(Clock(), runs=2)
+def test_incomplete_entry_is_repeated() -> None:
+    run_hunt(Clock(), runs=2)
     path = Path("hunt.jsonl")
     path.write_bytes(path.read_bytes()[:-10])
     again = Clock()
-    hunted(again, runs=2)
+    run_hunt(again, runs=2)
     assert again.tried == [(None, 2)]
 
 
-def test_another_hunt_in_the_same_file_is_refused() -> None:
-    hunted(Clock(), runs=1)
+def test_journal_with_other_settings_is_refused() -> None:
+    run_hunt(Clock(), runs=1)
     with pytest.raises(BadInput, match="other settings"):
         HuntStore(Path("hunt.jsonl"), msgspec.structs.replace(HUNTING, first_seed=2))
 
 
 def hunt_command(*arguments: str) -> int:
-    """Its exit code."""
     return command("bugs", "hunt", *arguments)
 
 
-def test_a_bug_is_found_in_the_simulator_and_no_bug_is_not(capsys: pytest.CaptureFixture[str]) -> None:
+def test_simulated_bug_and_control(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = (
         "short-majority",
         "--jobs",
@@ -132,39 +133,40 @@ def test_a_bug_is_found_in_the_simulator_and_no_bug_is_not(capsys: pytest.Captur
         "register",
     )
     code = hunt_command(*arguments, "--json")
-    said = json.loads(capsys.readouterr().out.splitlines()[-1])
-    assert [row["bug"] for row in said["bugs"]] == ["short-majority", None]
-    assert code == (0 if said["bugs"][0]["found"] else 2)
-    assert not said["bugs"][1]["found"]
+    output = json.loads(capsys.readouterr().out.splitlines()[-1])
+    assert [row["bug"] for row in output["bugs"]] == ["short-majority", None]
+    assert code == (0 if output["bugs"][0]["found"] else 2)
+    assert not output["bugs"][1]["found"]
     assert Path("results/hunts/sim.jsonl").exists()
     assert hunt_command(*arguments) == code
     assert "(no bug)" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "message"),
     [
         (("short-majoritty",), "short-majority"),
         (("--bug", "short-majority"), "raftstorm bugs hunt short-majority"),
-        (("--minutes-per-bug", "0"), "--minutes-per-bug takes more than 0"),
+        (("--minutes-per-bug", "0"), "--minutes-per-bug must be greater than 0"),
     ],
 )
-def test_what_cannot_be_hunted(arguments: tuple[str, ...], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_options(arguments: tuple[str, ...], message: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert hunt_command(*arguments) == 3
-    assert sentence in capsys.readouterr().err
+    assert message in capsys.readouterr().err
 
 
 def verdict(found: bool) -> dict[str, Any]:
     anomalies = [{"checker": "register: linearizable", "kind": "stale-read", "text": text} for text in ("one", "two")]
     return {
-        "verdict": "invalid" if found else "unknown",
+        "verdict": "invalid" if found else "valid",
+        "checkers": [],
         "anomalies": anomalies if found else [],
         "faults": [{"kind": "kill", "effective": 2, "asked": 3}],
     }
 
 
 class FakeRuns:
-    """In the place of `raftstorm run`: the bug is found with its second seed."""
+    """Replaces real runs. Every bug is found with seed 2."""
 
     def __init__(self, interrupted_at: int = NEVER) -> None:
         self.made: list[tuple[str | None, int | None, str]] = []
@@ -177,24 +179,24 @@ class FakeRuns:
         return verdict(experiment.bug is not None and experiment.seed == 2), len(self.made) >= self._interrupted_at
 
 
-def test_on_docker_runs_are_made_one_after_another(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_docker_runs_are_sequential(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     runs = FakeRuns()
     monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", runs)
     assert hunt_command("forget-vote", "--cluster", "docker", "--runs-per-bug", "3", "--json") == 0
-    said = json.loads(capsys.readouterr().out.splitlines()[-1])
+    output = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert runs.made == [("forget-vote", 1, "docker"), ("forget-vote", 2, "docker")] + [
         (None, seed, "docker") for seed in (1, 2, 3)
     ]
-    found = said["bugs"][0]
+    found = output["bugs"][0]
     assert (found["runs"], found["seed"], found["checkers"]) == (2, 2, ["register: linearizable"])
-    assert found["anomalies"] == [{"checker": "register: linearizable", "kind": "stale-read", "text": "one"}]
+    assert found["anomalies"] == [
+        {"checker": "register: linearizable", "kind": "stale-read", "text": "one", "group": 1}
+    ]
     assert found["command"].endswith("--seed 2 --bug forget-vote")
     assert Path("results/hunts/docker.jsonl").exists()
 
 
-def test_a_run_on_docker_that_was_interrupted_ends_the_hunt(
+def test_interrupted_docker_run_ends_the_hunt(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     runs = FakeRuns(interrupted_at=1)
@@ -204,7 +206,7 @@ def test_a_run_on_docker_that_was_interrupted_ends_the_hunt(
     assert "interrupted: " in capsys.readouterr().err
 
 
-def test_what_only_simulations_show_is_not_hunted_on_docker_unless_it_is_named(
+def test_simulator_only_bugs_are_skipped_on_docker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     runs = FakeRuns()
@@ -215,8 +217,8 @@ def test_what_only_simulations_show_is_not_hunted_on_docker_unless_it_is_named(
     assert "cut-at-every-append" not in made
 
 
-def test_the_outcome_of_a_run_on_docker(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outcome_of_a_docker_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", FakeRuns())
-    made = DockerWork(lambda text: None)(Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
-    assert (made.number, made.seed, made.verdict, made.findings) == (4, 5, Verdict.UNKNOWN, ())
+    made = DockerTrials()(Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
+    assert (made.number, made.seed, made.verdict, made.findings) == (4, 5, Verdict.VALID, ())
     assert made.faults == {"kill": 2}

@@ -27,7 +27,7 @@ RESTARTED = (*CALM, "--bug", "forget-vote", "--nemesis", "restart", "--nemesis-i
 """All nodes restart once, early, and show at once that they have forgotten their votes: little is left to try."""
 
 
-def made(runs: Path, *options: str) -> Path:
+def failing_run(runs: Path, *options: str) -> Path:
     assert command("run", *options, "--results", str(runs), "--name", "it") == 1
     return runs / "it"
 
@@ -42,8 +42,8 @@ def pinpointed(capsys: pytest.CaptureFixture[str], run: Path, *options: str) -> 
 
 
 @pytest.mark.parametrize("at_s", [0.2, 1.5, 3.3])
-def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
-    """To the last bit: of faults that have begun, that are still to come, and that all end at once."""
+def test_forking_mid_run_equals_the_fork_option(at_s: float) -> None:
+    """This covers active faults, future faults, and faults that end simultaneously."""
     options = {"time_limit": 4.0, "nemesis": "kill,partition,clock,packets,restart", "nemesis_interval": 1.0}
     asked = experiment(seed=1, workload="register", swarm=False, nodes=3, rate=20.0, **options)
     known = simulate(create_plan(msgspec.structs.replace(asked, fork=(f"{at_s}:7",))))
@@ -52,7 +52,7 @@ def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
     def before(due_ns: int) -> None:
         if not turned and due_ns >= round(at_s * 1e9):
             turned.append(due_ns)
-            again.turn(Fork(at_s, 7))
+            again.apply_fork(Fork(at_s, 7))
 
     again = ForkableSimulation(create_plan(asked), before)
     assert again.run().digest == known.digest != simulate(create_plan(asked)).digest
@@ -60,10 +60,10 @@ def test_going_on_differently_is_what_a_fork_does(at_s: float) -> None:
 
 @pytest.fixture(scope="module")
 def restarted(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return made(tmp_path_factory.mktemp("restarted"), *RESTARTED)
+    return failing_run(tmp_path_factory.mktemp("restarted"), *RESTARTED)
 
 
-def test_the_fault_after_which_it_is_certain_is_found(restarted: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_decisive_fault_is_found(restarted: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (restart_s,) = (
         event["time"] / 1e9
         for event in map(json.loads, (restarted / "history.jsonl").read_text().splitlines())
@@ -72,56 +72,56 @@ def test_the_fault_after_which_it_is_certain_is_found(restarted: Path, capsys: p
     curve = pinpointed(capsys, restarted, "--tries", "10")
     assert curve.step is not None
     assert curve.step.before.at_s <= restart_s <= curve.step.after.at_s <= curve.step.before.at_s + 0.01
-    assert curve.answer.startswith("It became inevitable between ")
+    assert curve.answer.startswith("The failure became inevitable between ")
     assert curve.step.events == (f"restart storm-all on n1, n2, n3 began ({restart_s:.3f} s)",)
 
 
-def test_what_is_certain_from_the_start_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Faults of a schedule come whatever chance says."""
+def test_inevitable_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Scheduled faults occur in every fork."""
     schedule = tmp_path / "story.toml"
     schedule.write_text('[[fault]]\nat = 0.1\nuntil = 0.2\nkind = "kill"\nvariant = "all"\n')
-    run = made(tmp_path, *CALM, "--bug", "forget-vote", "--seed", "1", "--schedule", str(schedule))
+    run = failing_run(tmp_path, *CALM, "--bug", "forget-vote", "--seed", "1", "--schedule", str(schedule))
     curve = pinpointed(capsys, run, "--tries", "10", "--jobs", "1")
     assert curve.step is None
-    assert curve.answer.startswith("No step: it was inevitable from the start.")
+    assert curve.answer.startswith("No decisive moment: the failure was inevitable from the start")
 
 
-def test_what_is_chance_at_every_moment_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Two clients are told the same log index if their requests meet, which a millisecond on the way decides."""
-    run = made(tmp_path, *CALM, "--bug", "cas-at-proposal", "--nemesis", "none", "--seed", "1")
+def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Two clients get the same log index if their requests overlap, which depends on a millisecond of latency."""
+    run = failing_run(tmp_path, *CALM, "--bug", "cas-at-proposal", "--nemesis", "none", "--seed", "1")
     curve = pinpointed(capsys, run, "--tries", "10", "--jobs", "1")
     assert curve.step is None
-    assert curve.answer.startswith("No step: ")
+    assert curve.answer.startswith("No decisive moment: ")
     assert "chance" in curve.answer
     assert all(0.2 < point.share < 1 for point in curve.points)
 
 
 TALKATIVE = """
-from functools import partial
-from raftstorm.harness.cli import main, pinpoint
-pinpoint.Progress = partial(pinpoint.Progress, line_every_s=0.2)
+from raftstorm.harness.batch import progress
+from raftstorm.harness.cli import main
+progress.LINE_EVERY_S = 0.2
 main()
 """
 """The command, with its progress shown at once: it would compute for five seconds before the first line."""
 
 
-def test_ctrl_c_leaves_what_is_known(restarted: Path, tmp_path: Path) -> None:
+def test_interrupt_keeps_partial_results(restarted: Path, tmp_path: Path) -> None:
     run = tmp_path / "it"
     shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
     asked = [sys.executable, "-c", TALKATIVE, "pinpoint", str(run), "--tries", "1000", "--jobs", "1"]
     with subprocess.Popen(asked, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         for line in process.stderr:
-            if "moments" in line and not line.rstrip().endswith("| 0 tries"):
+            if "forks" in line and "| 0 of" not in line:
                 break
         process.send_signal(signal.SIGINT)
-        told, _ = process.communicate(timeout=60)
+        content, _ = process.communicate(timeout=60)
     assert process.returncode == 130
     curve = read_curve(run)
     assert curve is not None
     assert not curve.complete
     assert 0 < sum(point.tries for point in curve.points) < 1000
-    assert "The search was ended before there was an answer." in " ".join(told.split())
+    assert "The search was interrupted before it had a result." in " ".join(content.split())
 
 
 def refused(capsys: pytest.CaptureFixture[str], run: Path) -> str:
@@ -132,20 +132,20 @@ def refused(capsys: pytest.CaptureFixture[str], run: Path) -> str:
 
 
 @pytest.mark.parametrize(
-    ("file", "change", "says"),
+    ("file", "change", "message"),
     [
-        ("run.json", {"simulation": None}, "ran on real nodes: only a run in virtual time"),
-        ("run.json", {"simulation": {"by_hand": [{}]}}, "was steered by hand"),
-        ("run.json", {"simulation": {}}, "does not hold the options"),
-        ("verdict.json", None, "was not judged: `raftstorm check it` does that"),
-        ("verdict.json", {"verdict": "valid"}, "is valid: there is no failure to look into"),
-        ("verdict.json", {"verdict": "unknown"}, "is unknown: there is no failure to look into"),
+        ("run.json", {"simulation": None}, "ran on real nodes: only simulated runs"),
+        ("run.json", {"simulation": {"by_hand": [{}]}}, "was an interactive run"),
+        ("run.json", {"simulation": {}}, "does not contain the options"),
+        ("verdict.json", None, "has no verdict: run `raftstorm check it` first"),
+        ("verdict.json", {"verdict": "valid"}, "is valid, so there is no failure to analyse"),
+        ("verdict.json", {"verdict": "unknown"}, "is unknown, so there is no failure to analyse"),
     ],
 )
-def test_runs_without_an_answer(
+def test_unsuitable_runs_are_refused(
     file: str,
     change: dict[str, Any] | None,
-    says: str,
+    message: str,
     restarted: Path,
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
@@ -156,22 +156,22 @@ def test_runs_without_an_answer(
         (run / file).unlink()
     else:
         (run / file).write_text(json.dumps(json.loads((run / file).read_text()) | change))
-    assert says in refused(capsys, run)
+    assert message in refused(capsys, run)
 
 
 @pytest.mark.parametrize(
-    ("version", "says"),
-    [("0.0.9", "takes another way here: raftstorm 0.0.9 made it"), (None, "takes another way now: raftstorm or what")],
+    ("version", "message"),
+    [("0.0.9", "raftstorm 0.0.9 recorded it"), (None, "raftstorm or one of its dependencies")],
 )
-def test_a_run_that_takes_another_way_now_is_refused(
-    version: str | None, says: str, restarted: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+def test_diverging_replay_is_refused(
+    version: str | None, message: str, restarted: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     run = tmp_path / "it"
     shutil.copytree(restarted, run, ignore=shutil.ignore_patterns("pinpoint.json"))
-    told = json.loads((run / "run.json").read_text())
-    told["version"] = version or told["version"]
-    (run / "run.json").write_text(json.dumps(told))
+    content = json.loads((run / "run.json").read_text())
+    content["version"] = version or content["version"]
+    (run / "run.json").write_text(json.dumps(content))
     history = (run / "history.jsonl").read_text()
     first, rest = history.split('"time":', 1)
     (run / "history.jsonl").write_text(f'{first}"time":1{rest[rest.index(",") :]}')
-    assert says in refused(capsys, run)
+    assert message in refused(capsys, run)

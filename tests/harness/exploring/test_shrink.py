@@ -1,4 +1,4 @@
-"""Shrinking: over made-up failures, and one real one from end to end."""
+"""Shrinking with fake failures, and one simulated failure end to end."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.runner import Pool
+from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.exploring.shrink import (
     FailingRun,
@@ -27,7 +28,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import Script, ScriptedFault
 from raftstorm.results.store import RunFolder
 from tests.command import command
-from tests.harness.exploring.helpers import BUGGY, FOUND, MOST_SEEDS, experiment, first_finding, outcome
+from tests.harness.exploring.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
 
 SECOND = 1_000_000_000
 FAILURES = frozenset({FOUND.failure})
@@ -37,7 +38,7 @@ def fault(at_s: float, kind: str = "kill", **exact: Any) -> ScriptedFault:
     return ScriptedFault(at_s, at_s + 2, kind, exact=exact)
 
 
-def story(*, faults: int = 6, operations: int = 40, **options: Any) -> Scenario:
+def scenario(*, faults: int = 6, operations: int = 40, **options: Any) -> Scenario:
     """Fault number i and four operations are at i + 1 seconds."""
     return Scenario(
         experiment(nemesis="none", **options),
@@ -51,52 +52,52 @@ def story(*, faults: int = 6, operations: int = 40, **options: Any) -> Scenario:
     )
 
 
-def shrinker(fails: Callable[[Trial, Script], bool], jobs: int = 1, **options: Any) -> Shrinker:
+def shrinker(fails: Callable[[Trial, Script], bool]) -> Shrinker:
     def work(trial: Trial) -> Outcome:
         assert trial.script is not None
         assert trial.script.operations
         return outcome(1, found=fails(trial, trial.script), number=trial.number)
 
-    return Shrinker(Pool(jobs, work), FAILURES, **options)
+    return Shrinker(BatchRunner(InlineExecutor(), work), FAILURES)
 
 
 def keys(script: Script) -> set[str | None]:
     return {operation.key for operation in script.operations}
 
 
-def test_what_is_needed_is_what_is_left() -> None:
+def test_only_needed_faults_and_operations_remain() -> None:
     def fails(trial: Trial, script: Script) -> bool:
         return {"k3", "k10"} <= keys(script) and any(fault.at_s == 2 for fault in script.faults)
 
-    small = shrinker(fails).shrink(story())
+    small = shrinker(fails).shrink(scenario())
     assert [fault.at_s for fault in small.script.faults] == [2] or small.experiment.nodes == 3
     assert keys(small.script) == {"k3", "k10"}
     assert small.experiment.nodes == 3
     assert small.experiment.time_limit < 6
 
 
-def test_nodes_that_are_needed_stay() -> None:
-    small = shrinker(lambda trial, script: trial.experiment.nodes == 5).shrink(story())
+def test_needed_nodes_remain() -> None:
+    small = shrinker(lambda trial, script: trial.experiment.nodes == 5).shrink(scenario())
     assert small.experiment.nodes == 5
     assert (len(small.script.faults), len(small.script.operations)) == (0, 1)
 
 
-def test_what_comes_after_the_failure_goes_first() -> None:
+def test_time_after_the_failure_is_removed_first() -> None:
     tried: list[float] = []
 
     def fails(trial: Trial, script: Script) -> bool:
         tried.append(trial.experiment.time_limit)
         return trial.experiment.time_limit >= 4
 
-    small = shrinker(fails).shrink(story(), after_s=4.0)
+    small = shrinker(fails).shrink(scenario(), failed_after_s=4.0)
     assert tried[0] == 4.5
     assert small.experiment.time_limit <= 4.5
 
 
-def test_a_failing_another_kind_does_not_count() -> None:
+def test_different_failure_does_not_count() -> None:
     other = Finding("register: linearizable", "stale-read", "text")
-    assert not shrinker(lambda trial, script: True).fails(msgspec.structs.replace(outcome(), findings=(other,)))
-    assert shrinker(lambda trial, script: True).fails(outcome(found=True))
+    assert not shrinker(lambda trial, script: True).is_original(other)
+    assert shrinker(lambda trial, script: True).is_original(FOUND)
 
 
 @pytest.mark.parametrize(
@@ -107,36 +108,37 @@ def test_a_failing_another_kind_does_not_count() -> None:
         ("at 1 s: n1 commits entry 5 with a gap before it", "at 2 s: n4 commits entry 77 with a gap before it", True),
     ],
 )
-def test_what_the_simulator_saw_is_of_the_same_kind(one: str, other: str, same: bool) -> None:
+def test_signature_ignores_numbers(one: str, other: str, same: bool) -> None:
     first, second = (Finding("simulation", "safety", text).failure for text in (one, other))
     assert (first == second) is same
 
 
-def test_another_fate_is_tried_where_the_script_does_not_fail_by_itself() -> None:
-    failure = FailingRun(story(), FAILURES, begins_s=0.6, after_s=None)
+def test_other_timings_are_tried() -> None:
+    failure = FailingRun(scenario(), FAILURES, main_start_s=0.6, failed_after_s=None)
     found = shrinker(lambda trial, script: "0:2:network+machine" in trial.experiment.fork).reproduce(failure)
-    assert found == story().with_fate("0:2:network+machine")
+    assert found == scenario().with_fork("0:2:network+machine")
     assert shrinker(lambda trial, script: False).reproduce(failure) is None
-    assert shrinker(lambda trial, script: True).reproduce(failure) == story()
+    assert shrinker(lambda trial, script: True).reproduce(failure) == scenario()
 
 
-def test_it_ends_when_it_shall_with_the_smallest_so_far() -> None:
-    made = shrinker(lambda trial, script: True)
-    made.stops = lambda: made.runs >= 1
-    small = made.shrink(story())
-    assert made.runs == 1
+def test_interruption_keeps_the_smallest_so_far() -> None:
+    search = shrinker(lambda trial, script: True)
+    search.progress.interrupted = lambda: search.totals.runs >= 1
+    small = search.shrink(scenario())
+    assert search.totals.runs == 1
+    assert "interrupted" in search.caveat
     assert len(small.script.operations) < 40
 
 
-def test_a_cut_clips_what_lasts_longer() -> None:
-    short = truncate(story(), 3.5)
+def test_truncation_clips_faults() -> None:
+    short = truncate(scenario(), 3.5)
     assert short.experiment.time_limit == 3.5
     assert [(fault.at_s, fault.until_s) for fault in short.script.faults] == [(1, 3), (2, 3.5), (3, 3.5)]
     assert len(short.script.operations) == 12
-    assert truncate(story(), 0.5) == story()  # no operation would be left
+    assert truncate(scenario(), 0.5) == scenario()  # no operation would be left
 
 
-def test_a_story_on_fewer_nodes() -> None:
+def test_restriction_to_fewer_nodes() -> None:
     faults = (
         fault(1, nodes=["n2", "n4"]),
         fault(2, nodes=["n1"]),
@@ -145,7 +147,7 @@ def test_a_story_on_fewer_nodes() -> None:
         fault(5, "packets", links=[["n2", "n4"], ["n1", "n2"]], loss=0.5),
         fault(6, "packets", links=[["n1", "n2"]], loss=0.5),
     )
-    whole = story().with_faults(faults)
+    whole = scenario().with_faults(faults)
     few = restrict_to_nodes(whole, ["n2", "n4", "n5"])
     assert few.experiment.nodes == 3
     assert [(fault.at_s, fault.exact) for fault in few.script.faults] == [
@@ -161,62 +163,71 @@ def test_a_story_on_fewer_nodes() -> None:
     assert all(int(operation.process) < 12 for operation in few.script.operations)
 
 
-def test_a_script_of_a_failure_fails_in_the_same_way() -> None:
-    """Most do: what is not written down, as when a message was lost, may come out in another way."""
+def test_scripted_run_fails_in_the_same_way() -> None:
+    """This holds for most seeds only, because a script does not record details such as message loss."""
     tried, found = first_finding(**BUGGY)
     failure = capture_failing_run(create_plan(tried))
     assert failure is not None
     assert failure.failures == frozenset(each.failure for each in found.findings)
-    assert any(map(fails_when_scripted, range(1, MOST_SEEDS)))
+    assert any(map(fails_when_scripted, range(1, MAX_SEEDS)))
 
 
 def fails_when_scripted(seed: int) -> bool:
     failure = capture_failing_run(create_plan(experiment(seed=seed, **BUGGY)))
     if failure is None:
         return False
-    again = run_trial(Trial(failure.story.experiment, script=failure.story.script))
+    again = run_trial(Trial(failure.scenario.experiment, script=failure.scenario.script))
     return not failure.failures.isdisjoint(each.failure for each in again.findings)
 
 
-def test_what_does_not_fail_has_no_failure() -> None:
+def test_valid_run_is_not_captured() -> None:
     assert capture_failing_run(create_plan(experiment(time_limit=2, nemesis="none"))) is None
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_from_a_run_to_a_small_one_that_can_be_made_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_shrunk_run_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     tried, _ = first_finding(bug="forget-vote", time_limit=3, swarm=False)
     assert command(*shlex.split(run_command(tried))[1:], "--name", "it") == 1
     capsys.readouterr()
     assert command("shrink", "it", "--jobs", "1", "--json") == 0
-    said = json.loads(capsys.readouterr().out.splitlines()[-1])
-    before, after = said["before"], said["after"]
+    output = json.loads(capsys.readouterr().out.splitlines()[-1])
+    before, after = output["before"], output["after"]
     assert after["faults"] <= before["faults"]
     assert 1 <= after["operations"] < before["operations"]
     assert after["time_limit_s"] <= before["time_limit_s"]
-    folder = RunFolder(Path(said["run"]))
+    folder = RunFolder(Path(output["run"]))
     verdict = folder.verdict()
     assert verdict is not None
     assert verdict["verdict"] == Verdict.INVALID
-    words = shlex.split(said["command"])
-    assert said["command"] in (folder.path / "schedule.toml").read_text()
+    words = shlex.split(output["command"])
+    assert output["command"] in (folder.path / "schedule.toml").read_text()
     assert command(*words[1:], "--name", "again") == 1
     again = RunFolder(Path("results/runs/again")).run()["simulation"]
     assert again["digest"] == folder.run()["simulation"]["digest"]
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_what_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     folder = Path("results/runs/other")
     folder.mkdir(parents=True)
     (folder / "run.json").write_text("{}")
     assert command("shrink", "other") == 3
-    assert "no simulated run" in capsys.readouterr().err
+    assert "ran on real nodes" in capsys.readouterr().err
     quiet = experiment(time_limit=2, nemesis="none")
     run = {"simulation": {"asked": msgspec.to_builtins(quiet)}}
     (folder / "run.json").write_bytes(msgspec.json.encode(run))
     assert command("shrink", "other", "--jobs", "1") == 3
     assert "does not fail" in capsys.readouterr().err
-    monkeypatch.setattr("raftstorm.harness.cli.shrink.failing", lambda plan: FailingRun(story(), FAILURES, 0.5, None))
-    monkeypatch.setattr("raftstorm.harness.exploring.shrink.FATES", 1)
+    monkeypatch.setattr(
+        "raftstorm.harness.cli.shrink.capture_failing_run", lambda plan: FailingRun(scenario(), FAILURES, 0.5, None)
+    )
+    monkeypatch.setattr("raftstorm.harness.exploring.shrink.TIMING_ATTEMPTS", 1)
     assert command("shrink", "other", "--jobs", "1") == 2
     assert "in 2 attempts" in capsys.readouterr().err
+
+
+def test_harness_errors_are_not_taken_as_proof_of_minimality() -> None:
+    crashed = Outcome(seed=1, verdict=Verdict.UNKNOWN, error="MemoryError")
+    search = Shrinker(BatchRunner(InlineExecutor(), lambda trial: crashed), FAILURES)
+    assert search.shrink(scenario()) == scenario()
+    assert "harness error (seed 1: MemoryError)" in search.caveat

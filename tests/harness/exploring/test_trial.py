@@ -1,4 +1,4 @@
-"""One trial: simulated and judged in memory, the same every time."""
+"""Trials are simulated and checked in memory, deterministically."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftstorm.harness.simulation.simulate import simulate
 from tests.harness.exploring.helpers import BUGGY, experiment, first_finding
 
 
-def test_a_bug_is_found_and_found_again() -> None:
+def test_failure_is_deterministic() -> None:
     tried, outcome = first_finding(**BUGGY)
     assert outcome.verdict is Verdict.INVALID
     assert any(found.checker == "simulation" and found.kind == "safety" for found in outcome.findings)
@@ -27,25 +27,25 @@ def test_a_bug_is_found_and_found_again() -> None:
     assert pickle.loads(pickle.dumps(again)) == again
 
 
-def test_what_is_unknown_is_no_finding() -> None:
+def test_unknown_verdict_has_no_findings() -> None:
     outcome = run_trial(Trial(experiment(rate=1, time_limit=2, nemesis="none")))
     assert outcome.verdict is Verdict.UNKNOWN
     assert outcome.reasons
     assert not outcome.findings
-    assert outcome.trouble is None
+    assert outcome.error is None
 
 
-def test_a_mistake_of_the_harness_is_trouble(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_harness_error_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*arguments: object, **options: object) -> None:
         raise ZeroDivisionError("by us")
 
     monkeypatch.setattr("raftstorm.harness.simulation.simulate.simulate", fail)
     outcome = run_trial(Trial(experiment()))
     assert outcome.verdict is Verdict.UNKNOWN
-    assert "by us" in (outcome.trouble or "")
+    assert "by us" in (outcome.error or "")
 
 
-def test_a_fork_leaves_what_was_before_it() -> None:
+def test_fork_keeps_the_earlier_history() -> None:
     plain, forked = (simulate(create_plan(experiment(time_limit=3, fork=fork))) for fork in ((), ("1.5:1",)))
     common = sum(1 for one, other in zip(plain.history, forked.history, strict=False) if one == other)
     before = [line for line in plain.history if int(line.split(b'"time":')[1].split(b",")[0]) < 1_500_000_000]
@@ -55,7 +55,7 @@ def test_a_fork_leaves_what_was_before_it() -> None:
     assert forked.digest != plain.digest
 
 
-def test_the_replay_command_makes_the_same_experiment() -> None:
+def test_run_command_recreates_the_experiment() -> None:
     tried = experiment(fork=("1.5:2", "3:1:network+machine"), nodes=3, **BUGGY)
     words = shlex.split(run_command(tried))
     assert words[:2] == ["raftstorm", "run"]

@@ -1,4 +1,4 @@
-"""Whole nights, as small as they can be."""
+"""Small nightly runs, end to end."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, decode_entries, run_id
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
+from raftstorm.results.nightly.reader import read_entries
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
@@ -46,52 +47,55 @@ rate = 60
 """
 
 
-def begin(text: str, *options: str) -> int:
+def nightly(text: str, *options: str) -> int:
     Path("night.toml").write_text(text, "utf-8")
     return command("nightly", "night.toml", *options)
 
 
 def journal() -> list[JournalEntry]:
     (path,) = Path("results/nights").glob("2*/journal.jsonl")
-    return decode_entries(path.read_bytes())
+    return read_entries(path, JournalEntry)
 
 
-def test_a_night_of_both_kinds(capsys: pytest.CaptureFixture[str]) -> None:
-    assert begin(SIMULATED.format(name="quick", runs=2) + REAL + CANARY, "--json") == 0
-    told = json.loads(capsys.readouterr().out.splitlines()[-1])
-    assert told["verdict"] == "valid"
-    ended = journal()
-    came = Counter((one.cell, one.place, one.came) for one in ended if not one.canary)
-    assert came == {("quick", "sim", Outcome.VALID): 2, ("real", "local", Outcome.VALID): 1}
-    assert any(one.canary and one.came is Outcome.INVALID for one in ended)
+def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str]) -> None:
+    assert nightly(SIMULATED.format(name="quick", runs=2) + REAL + CANARY, "--json") == 0
+    response = json.loads(capsys.readouterr().out.splitlines()[-1])
+    assert response["verdict"] == "valid"
+    entries = journal()
+    outcomes = Counter((entry.cell, entry.backend, entry.outcome) for entry in entries if not entry.canary)
+    assert outcomes == {("quick", "sim", Outcome.VALID): 2, ("real", "local", Outcome.VALID): 1}
+    assert any(entry.canary and entry.outcome is Outcome.INVALID for entry in entries)
     assert all(
-        one.canary or one.figures["throughput"] > 0 for one in ended
+        entry.canary or entry.figures["throughput"] > 0 for entry in entries
     )  # it may be found before anything is served
-    assert all(one.tested.raftstorm and one.ended for one in ended)
-    assert not [path for path in Path(told["night"], "runs").glob("*") if path.is_dir()]  # figures are enough
+    assert all(entry.tested.raftstorm and entry.ended for entry in entries)
+    assert not [path for path in Path(response["night"], "runs").glob("*") if path.is_dir()]  # figures are enough
     assert command("nightly", "night.toml", "--resume") == 0
-    assert journal() == ended
+    assert journal() == entries
 
 
-def test_a_failure_is_kept_once_and_can_be_made_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.CaptureFixture[str]) -> None:
     bad = SIMULATED.format(name="bad", runs=4).replace('"none"', '"kill"\nnemesis-interval = 1')
-    assert begin(bad + 'bug = "forget-vote"\nseed = 1\n') == 1
+    assert nightly(bad + 'bug = "forget-vote"\nseed = 1\n') == 1
     summary = capsys.readouterr().out
-    failed = [one for one in journal() if one.came is Outcome.INVALID]
-    (kept,) = [one.run for one in failed if one.run]
+    failed = [entry for entry in journal() if entry.outcome is Outcome.INVALID]
+    (kept,) = [entry.run for entry in failed if entry.run]
     (night,) = Path("results/nights").glob("2*")
     assert json.loads((night / kept / "verdict.json").read_bytes())["verdict"] == "invalid"
-    assert {seen.failure.rule for one in failed for seen in one.failures} == {"votes-are-kept"}
+    assert {seen.failure.rule for entry in failed for seen in entry.failures} == {"votes-are-kept"}
     replay = summary.splitlines()[-1]
-    assert re.match(r"replay \(1 fault, \d+ operations?, 3 nodes, [\d.]+ s\): raftstorm run ", replay)
-    assert command(*replay.split(" raftstorm ")[1].split()) == 1
+    assert re.match(
+        r"  replay \(1 fault, \d+ operations?, 3 nodes, [\d.]+ s\): raftstorm replay results/nights/\S+/failures/",
+        replay,
+    )
+    assert Path(replay.split()[-1], "schedule.toml").exists()
     capsys.readouterr()
     assert command(*failed[-1].command.split()[1:], "--json") == 1
     again = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert again["anomalies"][0]["text"] == failed[-1].failures[0].text
 
 
-def test_a_night_that_is_killed_goes_on_and_makes_every_run_once() -> None:
+def test_resume_after_kill_executes_every_run_once() -> None:
     Path("night.toml").write_text(SIMULATED.format(name="quick", runs=8), "utf-8")
     night = subprocess.Popen([sys.executable, "-m", "raftstorm", "nightly", "night.toml"], stderr=subprocess.DEVNULL)
     while night.poll() is None and not (_lines() >= 2):
@@ -100,16 +104,16 @@ def test_a_night_that_is_killed_goes_on_and_makes_every_run_once() -> None:
     assert night.wait() == -9
     before = journal()
     assert command("nightly", "night.toml", "--resume") == 0
-    ended = journal()
-    assert ended[: len(before)] == before
-    assert sorted(map(run_id, ended)) == [("quick", number) for number in range(8)]
+    entries = journal()
+    assert entries[: len(before)] == before
+    assert sorted(map(run_id, entries)) == [("quick", number) for number in range(8)]
 
 
 def _lines() -> int:
     return sum(path.read_bytes().count(b"\n") for path in Path("results/nights").glob("2*/journal.jsonl"))
 
 
-def test_a_canary_that_is_not_found_is_not_green(capsys: pytest.CaptureFixture[str]) -> None:
+def test_missed_canary_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> None:
     canary = '[canary]\nbug = "forget-vote"\nruns = 1\ntime-limit = 1\nnemesis = "none"\nworkload = "register"\n'
-    assert begin(SIMULATED.format(name="quick", runs=1) + canary) == 2
-    assert "The canary was not found in 1 run: this night could not have found much." in capsys.readouterr().out
+    assert nightly(SIMULATED.format(name="quick", runs=1) + canary) == 2
+    assert "Not fully checked: the canary was not found." in capsys.readouterr().out

@@ -89,7 +89,8 @@ def test_sources_of_an_earlier_commit(node: Path, tmp_path: Path) -> None:
     assert sources is not None
     assert (sources / "mine.py").read_text() == "first"
     assert export_commit(node, "0" * 40, tmp_path / "other") is None
-    assert export_commit(tmp_path, first, tmp_path / "no repository") is None
+    assert export_commit(tmp_path.parent, first, tmp_path / "no repository") is None
+    assert (export_commit(tmp_path, first, tmp_path / "root") / "node" / "mine.py").exists()
 
 
 def test_earlier_sources_keep_their_links(node: Path, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""What stays of the folders of runs."""
+"""Deleting expired and unfinished run directories."""
 
 from __future__ import annotations
 
@@ -9,23 +9,31 @@ import pytest
 
 from raftstorm.harness.nightly.config import Retention
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision, encode_entry
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import JOURNAL
+from tests.results.nightly.fake_results import encode_entry
 
 NOW = datetime(2026, 12, 20, tzinfo=UTC)
 
 
-def ended(number: int, day: int, came: Outcome = Outcome.INVALID) -> JournalEntry:
+def entry(number: int, day: int, came: Outcome = Outcome.INVALID) -> JournalEntry:
     at = f"2026-12-{day:02}T00:00:00Z"
     return JournalEntry(
-        cell="a", number=number, seed=1, place="sim", came=came, tested=Revision(), ended=at, run=f"runs/a-{number}"
+        cell="a",
+        number=number,
+        seed=1,
+        backend="sim",
+        outcome=came,
+        tested=Revision(),
+        ended=at,
+        run=f"runs/a-{number}",
     )
 
 
 @pytest.fixture
 def night(tmp_path: Path) -> Path:
-    """With three runs in its journal, and the folder of a fourth."""
-    journal = [ended(0, 1), ended(1, 19), ended(2, 1, Outcome.VALID)]
+    """A result with three journaled runs and one unfinished run directory."""
+    journal = [entry(0, 1), entry(1, 19), entry(2, 1, Outcome.VALID)]
     (tmp_path / JOURNAL).write_bytes(b"".join(map(encode_entry, journal)))
     for number in range(4):
         (tmp_path / "runs" / f"a-{number}").mkdir(parents=True)
@@ -33,7 +41,7 @@ def night(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def left(night: Path) -> list[str]:
+def remaining(night: Path) -> list[str]:
     return sorted(path.name for path in (night / "runs").iterdir())
 
 
@@ -46,16 +54,16 @@ def left(night: Path) -> list[str]:
         (Retention(failing="numbers"), ["a-3"]),
     ],
 )
-def test_folders_go_when_their_time_is_over(night: Path, keep: Retention, runs: list[str]) -> None:
+def test_expired_runs_are_removed(night: Path, keep: Retention, runs: list[str]) -> None:
     remove_expired([night, night / "none"], keep, NOW)
-    assert left(night) == runs
+    assert remaining(night) == runs
     assert (night / "failures" / "a-0").exists() is ("a-0" in runs)
 
 
-def test_what_no_line_names_was_never_finished(night: Path) -> None:
+def test_runs_missing_from_the_journal_are_removed(night: Path) -> None:
     latest = night / "runs" / "latest"
     latest.unlink(missing_ok=True)
     latest.symlink_to("gone")
-    remove_unfinished(night, [ended(0, 1), ended(1, 19), ended(2, 1)])
-    assert left(night) == ["a-0", "a-1", "a-2"]
+    remove_unfinished(night, [entry(0, 1), entry(1, 19), entry(2, 1)])
+    assert remaining(night) == ["a-0", "a-1", "a-2"]
     assert not latest.is_symlink()

@@ -1,4 +1,4 @@
-"""Known failures, as people write them."""
+"""Matching failures against `expected` patterns."""
 
 from __future__ import annotations
 
@@ -23,5 +23,5 @@ LOCK = Failure("etcd", "lock", "fenced-locks", "held-twice")
         (": ", False),
     ],
 )
-def test_a_text_matches_where_the_failure_has_all_its_words(text: str, matches: bool) -> None:
+def test_pattern_matches_if_the_signature_has_all_its_words(text: str, matches: bool) -> None:
     assert is_expected(LOCK, ["another one", text]) is matches

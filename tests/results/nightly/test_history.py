@@ -1,4 +1,4 @@
-"""Nights beside each other."""
+"""Aggregating nightly results by cell and by failure."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from raftstorm.results.nightly.reader import read_results
 from tests.results.nightly.fake_results import LOST, STALE, night
 
 
-def test_cells_by_nights(tmp_path: Path) -> None:
+def test_cell_histories(tmp_path: Path) -> None:
     night(tmp_path, 1, {STALE: 1.0}, cells=["old", "reads/clock"], runs=3)
     night(tmp_path, 2, cells=["reads/clock", "deep"], runs=4)
     first, second, third = cell_histories(read_results(tmp_path.iterdir()))
     assert (first.cell, second.cell, third.cell) == ("reads/clock", "deep", "old")
-    assert [square and (square.tone, square.invalid, square.judged) for square in first.squares] == [
+    assert [result and (result.verdict, result.invalid, result.conclusive) for result in first.results] == [
         ("invalid", 3, 3),
         ("valid", 0, 4),
     ]
-    assert second.squares[0] is None
+    assert second.results[0] is None
 
 
-def test_a_failure_over_all_nights(tmp_path: Path) -> None:
+def test_failure_histories(tmp_path: Path) -> None:
     night(tmp_path, 1, {STALE: 1.0}, cells=["reads"], runs=3)
     night(tmp_path, 2, {LOST: 1.0}, cells=["deep"], runs=2)
     night(tmp_path, 3, cells=["reads"], runs=5, sources=2)

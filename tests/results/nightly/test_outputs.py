@@ -1,4 +1,4 @@
-"""What is told of a night: on a terminal, to CI systems, to programs and on a page."""
+"""The text, Markdown, JUnit, JSON and HTML outputs of a nightly run."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ import pytest
 from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
-from raftstorm.results.nightly.journal_entry import JournalEntry, ObservedFailure, Outcome, decode_entries, encode_entry
+from raftstorm.results.nightly.journal_entry import JournalEntry, ObservedFailure, Outcome
 from raftstorm.results.nightly.outputs import write_outputs
-from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
 from tests.paths import manual_page
-from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, night
+from tests.results.nightly.fake_results import LOST, STALE, TWICE, VOTE, encode_entry, night
 
 HOSTILE = "</script><script>alert(1)</script> ``` \x1b[31m ]]>\n&"
 
 
-def change(folder: Path, place: int, **fields: object) -> None:
-    """One line of its journal."""
-    runs = decode_entries((folder / JOURNAL).read_bytes())
-    runs[place] = msgspec.structs.replace(runs[place], **fields)
+def change(folder: Path, index: int, **fields: object) -> None:
+    """Modify one journal entry."""
+    runs = read_entries(folder / JOURNAL, JournalEntry)
+    runs[index] = msgspec.structs.replace(runs[index], **fields)
     (folder / JOURNAL).write_bytes(b"".join(map(encode_entry, runs)))
 
 
 def keep_runs(folder: Path, report_bytes: int = 100) -> None:
-    """Folders for those runs that say they have one."""
-    for run in decode_entries((folder / JOURNAL).read_bytes()):
+    """Create the run directories that the journal refers to."""
+    for run in read_entries(folder / JOURNAL, JournalEntry):
         if run.run:
             (folder / run.run / "nodes" / "n1").mkdir(parents=True)
             (folder / run.run / "run.json").write_text("{}")
@@ -44,51 +44,61 @@ def keep_runs(folder: Path, report_bytes: int = 100) -> None:
 
 @pytest.fixture
 def nights(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
-    """The second has a bug more and one less."""
+    """Two results; the second adds one bug and fixes another."""
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     first = night(tmp_path, 1, {LOST: 0.05, TWICE: 0.1})
     second = night(tmp_path, 2, {STALE: 0.1, TWICE: 0.1}, sources=2)
     keep_runs(second)
-    change(second, 0, came=Outcome.STARVED, reason="processes woke 250 ms late", failures=(), run=None)
+    change(second, 0, outcome=Outcome.STARVED, reason="processes woke 250 ms late", failures=(), run=None)
     return first, second
 
 
-def test_the_morning_text(nights: tuple[Path, Path]) -> None:
+def test_summaries(nights: tuple[Path, Path]) -> None:
     first, second = nights
     text = write_outputs(second, [first], ["etcd: held twice"])
+    artifact = second / "failures" / "reads-partition+kill-21"
     assert text.splitlines() == [
-        "NEW      stale read, 3 cells     10 of 119   since 0000002",
-        "KNOWN    held twice, 3 cells     16 of 119   since 1 December, expected",
-        "GONE?    lost write              3 of 120 before, 0 of 119 now: 42 more runs",
-        "UNKNOWN  runs that say nothing   1 of 120    1 starved machine",
-        "replay: raftstorm run --nemesis partition,kill --seed 21",
+        "1 unexpected failure, 1 expected failure. 120 runs: 95 valid, 24 invalid, 1 starved machine.",
+        "NEW    stale read, 3 cells   10 of 119   0000001..0000002",
+        "KNOWN  held twice, 3 cells   16 of 119   since 1 December, expected",
+        "GONE?  lost write            3 of 120 before, 0 of 119 now; 42 more runs to confirm",
+        "stale read: stale-read, told",
+        f"  replay: raftstorm replay {artifact}",
     ]
-    assert (second / "summary.md").read_text() == f"```text\n{text}\n```\n"
+    markdown = (second / "summary.md").read_text()
+    assert "| NEW | stale read, 3 cells | 10 of 119 | 0000001..0000002 |" in markdown
+    assert f"```sh\nraftstorm replay {artifact}\n```" in markdown
+    assert f"- **Artifact:** {artifact}" in markdown.replace("\\", "")
+    for name in ("junit.xml", "index.html"):  # every output uses the same denominator
+        assert set(re.findall(r"(\d+ of \d+) conclusive", (second / name).read_text())) == {"10 of 119", "16 of 119"}
 
 
-def test_a_night_without_failures(tmp_path: Path) -> None:
-    assert write_outputs(night(tmp_path, 1, runs=2), [], []) == "Nothing failed in 6 runs."
-    assert write_outputs(night(tmp_path, 2, runs=0), [], []) == "No run was made."
+def test_result_without_failures(tmp_path: Path) -> None:
+    assert write_outputs(night(tmp_path, 1, runs=2), [], []) == "No failures. 6 runs: 6 valid."
+    assert (
+        write_outputs(night(tmp_path, 2, runs=0), [], [])
+        == "Inconclusive. 0 runs.\nNot fully checked: no runs were executed."
+    )
     folder = night(tmp_path, 3, runs=2)
     change(folder, 0, canary=True)
     assert write_outputs(folder, [], []).startswith(
-        "The canary was not found in 1 run: this night could not have found much."
+        "Inconclusive. 5 runs: 5 valid.\nNot fully checked: the canary was not found."
     )
-    change(folder, 0, came=Outcome.INVALID)
-    assert write_outputs(folder, [], []) == "Nothing failed in 5 runs."
+    change(folder, 0, outcome=Outcome.INVALID)
+    assert write_outputs(folder, [], []) == "No failures. 5 runs: 5 valid."
 
 
-def test_many_failures_still_fit_on_a_screen(tmp_path: Path) -> None:
+def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
     folder = night(tmp_path, 1, runs=20)
-    for place in range(20):
-        found = ObservedFailure(msgspec.structs.replace(STALE, kind=f"kind-{place}"), "told")
-        change(folder, place, came=Outcome.INVALID, failures=(found,))
+    for index in range(20):
+        found = ObservedFailure(msgspec.structs.replace(STALE, kind=f"kind-{index}"), "told")
+        change(folder, index, outcome=Outcome.INVALID, failures=(found,))
     text = write_outputs(folder, [], [])
-    assert "and 11 more, in index.html" in text
+    assert "and 13 more in index.html" in text
     assert len(text.splitlines()) <= 24
 
 
-def test_commits_are_counted_where_git_knows_them(tmp_path: Path) -> None:
+def test_commit_range_is_counted(tmp_path: Path) -> None:
     def git(*arguments: str) -> str:
         command = ["git", "-C", str(tmp_path), "-c", "user.name=a", "-c", "user.email=a@example.org", *arguments]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
@@ -97,14 +107,14 @@ def test_commits_are_counted_where_git_knows_them(tmp_path: Path) -> None:
     commits = [git("commit", "-q", "--allow-empty", "-m", "x") or git("rev-parse", "HEAD") for _ in range(5)]
     nights = [night(tmp_path, day, {STALE: 1} if day == 2 else {}, runs=1, cells=["a"]) for day in (1, 2)]
     for folder, commit in zip(nights, (commits[0], commits[-1]), strict=True):
-        (tested,) = (run.tested for run in decode_entries((folder / JOURNAL).read_bytes()))
+        (tested,) = (run.tested for run in read_entries(folder / JOURNAL, JournalEntry))
         change(folder, 0, tested=msgspec.structs.replace(tested, commit=commit))
     text = write_outputs(nights[1], nights[:1], [], [tmp_path / "nothing", tmp_path])
-    assert f"since {commits[-1][:7]} (4 commits)" in text
+    assert f"{commits[0][:7]}..{commits[-1][:7]} (4 commits)" in text
 
 
 def cases(folder: Path) -> dict[tuple[str | None, str | None], str]:
-    """What became of each test."""
+    """Map each JUnit test to its result."""
     found = {}
     for case in ElementTree.parse(folder / "junit.xml").iter("testcase"):
         kinds = [child.tag for child in case if child.tag != "system-out"]
@@ -112,7 +122,7 @@ def cases(folder: Path) -> dict[tuple[str | None, str | None], str]:
     return found
 
 
-def test_tests_keep_their_names_and_fail_only_while_their_failure_is_seen(nights: tuple[Path, Path]) -> None:
+def test_junit_names_are_stable(nights: tuple[Path, Path]) -> None:
     first, second = nights
     write_outputs(first, [], ["etcd: held twice"])
     write_outputs(second, [first], ["etcd: held twice"])
@@ -126,38 +136,35 @@ def test_tests_keep_their_names_and_fail_only_while_their_failure_is_seen(nights
     assert after["raftstorm.deep", "runs"] == "passed"
 
 
-def test_a_cell_that_says_nothing_is_an_error(tmp_path: Path) -> None:
+def test_inconclusive_cell_is_a_junit_error(tmp_path: Path) -> None:
     folder = night(tmp_path, 1, runs=1)
-    change(folder, 0, came=Outcome.HARNESS, reason=HOSTILE)
+    change(folder, 0, outcome=Outcome.HARNESS, reason=HOSTILE)
     write_outputs(folder, [], [])
     assert [*cases(folder).values()] == ["error", "passed", "passed"]
-    for place in (1, 2):
-        change(folder, place, came=Outcome.UNKNOWN)
-    assert write_outputs(folder, [], []).splitlines() == [
-        "No run says anything.",
-        "UNKNOWN  runs that say nothing   3 of 3   1 harness failure",
-    ]
+    for index in (1, 2):
+        change(folder, index, outcome=Outcome.UNKNOWN)
+    assert write_outputs(folder, [], []).startswith("Inconclusive. 3 runs: 2 unknown, 1 harness failure.")
 
 
-def test_a_program_reads_the_same(nights: tuple[Path, Path]) -> None:
+def test_json_output(nights: tuple[Path, Path]) -> None:
     first, second = nights
     write_outputs(second, [first], [])
-    told = json.loads((second / "night.json").read_text())
-    assert [(one["word"], one["failure"]["kind"]) for one in told["found"]] == [
+    content = json.loads((second / "night.json").read_text())
+    assert [(one["word"], one["failure"]["kind"]) for one in content["found"]] == [
         ("NEW", "stale-read"),
         ("KNOWN", "held-twice"),
     ]
-    assert told["runs"]["starved machine"] == 1
-    assert told["missing"][0]["failure"]["kind"] == "lost-write"
+    assert content["runs"]["starved machine"] == 1
+    assert content["missing"][0]["failure"]["kind"] == "lost-write"
 
 
 @pytest.mark.parametrize("kind", [JournalEntry, CurrentFailure, AbsentFailure, Regression])
-def test_the_manual_names_every_key(kind: type[msgspec.Struct]) -> None:
+def test_manual_documents_every_key(kind: type[msgspec.Struct]) -> None:
     formats = (manual_page("nightly.md")).read_text("utf-8").partition("## Formats")[2]
-    assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.name}`" not in formats] == []
+    assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.encode_name}`" not in formats] == []
 
 
-def test_the_summary_is_added_to_that_of_the_job(nights: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_summary_is_appended_to_the_github_job(nights: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
     summary = nights[0].parent / "step.md"
     summary.write_text("before\n")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(summary))
@@ -165,11 +172,11 @@ def test_the_summary_is_added_to_that_of_the_job(nights: tuple[Path, Path], monk
     assert summary.read_text() == "before\n" + (nights[1] / "summary.md").read_text()
 
 
-def test_failing_runs_are_kept_small(nights: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_artifacts_respect_the_size_limit(nights: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
     """A run of each failure comes first, then their reports, then other runs."""
     folder = nights[1]
     monkeypatch.setattr(artifacts, "MAX_BYTES", 2 * 5 + 100 + 3 * 5)
-    for _ in range(2):  # telling again changes nothing
+    for _ in range(2):  # writing the outputs is idempotent
         write_outputs(folder, [], [])
         files = [path for path in (folder / "failures").rglob("*") if path.is_file()]
         assert sum(path.stat().st_size for path in files) == 2 * 5 + 100 + 3 * 5
@@ -180,10 +187,10 @@ def test_failing_runs_are_kept_small(nights: tuple[Path, Path], monkeypatch: pyt
     assert all((folder / link.replace("%2B", "+")).exists() for link in links)
 
 
-def test_a_run_that_shows_several_failures_is_kept_once(nights: tuple[Path, Path]) -> None:
+def test_run_with_several_failures_is_copied_once(nights: tuple[Path, Path]) -> None:
     folder = nights[1]
     (folder / JOURNAL).write_bytes(
-        b"".join(map(encode_entry, _with_all_failures(decode_entries((folder / JOURNAL).read_bytes()))))
+        b"".join(map(encode_entry, _with_all_failures(read_entries(folder / JOURNAL, JournalEntry))))
     )
     write_outputs(folder, [], [])
     assert [*(folder / "failures").glob("*/report.html")]
@@ -195,7 +202,7 @@ def _with_all_failures(runs: list[JournalEntry]) -> list[JournalEntry]:
     return [msgspec.structs.replace(run, failures=every) if run.failures else run for run in runs]
 
 
-def test_what_others_wrote_stays_text(tmp_path: Path) -> None:
+def test_untrusted_text_is_escaped(tmp_path: Path) -> None:
     folder = night(tmp_path, 1, {STALE: 1}, runs=1)
     hostile = ObservedFailure(msgspec.structs.replace(STALE, kind=HOSTILE), HOSTILE)
     change(folder, 0, failures=(hostile,), command=f"raftstorm {HOSTILE}", run="../../etc", cell="<b>/``")
@@ -205,26 +212,26 @@ def test_what_others_wrote_stays_text(tmp_path: Path) -> None:
     assert "<script" not in page
     assert "<b>/" not in page
     assert "http" not in page.replace("http-equiv", "")
-    assert (folder / "summary.md").read_text().startswith("````text\n")
+    assert not re.search(r"(?<!\\)[<`]", (folder / "summary.md").read_text().partition("````sh\n")[0])
     assert ElementTree.parse(folder / "junit.xml")
     assert not (folder / "failures").exists()
 
 
-def test_a_night_that_cannot_be_read(tmp_path: Path) -> None:
+def test_unreadable_journal(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=r"journal.jsonl cannot be read: No such file"):
         write_outputs(tmp_path, [], [])
     good, bad = night(tmp_path, 1, runs=1), night(tmp_path, 2, runs=1)
     (bad / JOURNAL).write_text("[]\n")
-    assert write_outputs(good, [bad, tmp_path / "none"], []) == "Nothing failed in 3 runs."
-    with pytest.raises(StoreError, match="is not what raftstorm wrote"):
+    assert write_outputs(good, [bad, tmp_path / "none"], []) == "No failures. 3 runs: 3 valid."
+    with pytest.raises(StoreError, match="is corrupt"):
         write_outputs(bad, [], [])
 
 
-def test_of_a_run_that_was_tried_again_the_last_try_counts(tmp_path: Path) -> None:
+def test_last_attempt_counts(tmp_path: Path) -> None:
     folder = night(tmp_path, 1, {VOTE: 1}, runs=1)
-    again: JournalEntry = decode_entries((folder / JOURNAL).read_bytes())[0]
+    again: JournalEntry = read_entries(folder / JOURNAL, JournalEntry)[0]
     with (folder / JOURNAL).open("ab") as file:
         file.write(
-            encode_entry(msgspec.structs.replace(again, came=Outcome.VALID, failures=(), tries=2)) + b'{"cut off'
+            encode_entry(msgspec.structs.replace(again, outcome=Outcome.VALID, failures=(), tries=2)) + b'{"cut off'
         )
-    assert '"votes are kept" broken, 2 cells   2 of 2' in write_outputs(folder, [], [])
+    assert '"votes are kept" violated, 2 cells   2 of 2' in write_outputs(folder, [], [])

@@ -1,0 +1,97 @@
+"""An append-only JSON Lines file from which a batch resumes after any interruption, including `kill -9`.
+
+An entry counts once its newline is written. Readers ignore an incomplete last line, and the next writer removes it.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, Generic, Self, TypeVar
+
+import msgspec
+
+from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.results.formats import why_unread
+
+E = TypeVar("E")
+
+
+class Journal(Generic[E]):
+    """Entries of one msgspec type or tagged union. Entering the context locks and repairs the file."""
+
+    def __init__(self, path: Path, entry_type: Any, *, sync: bool = True) -> None:
+        self.path = path
+        self._decoder = msgspec.json.Decoder(entry_type)
+        self._sync = sync
+        self._lock = ExitStack()
+
+    def __enter__(self) -> Self:
+        with self._writing(), ExitStack() as stack:
+            file = stack.enter_context(self.path.open("ab"))
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as error:
+                raise CannotRun(f"{self.path} is in use by another raftstorm process.") from error
+            file.truncate(len(self._complete_lines()))
+            self._lock = stack.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._lock.close()
+
+    def read(self) -> Iterator[E]:
+        """Yield all complete entries; a missing file has none. Raises BadInput."""
+        for number, line in enumerate(self._complete_lines().splitlines(), start=1):
+            try:
+                if line.strip():
+                    yield self._decoder.decode(line)
+            except msgspec.MsgspecError as error:
+                raise BadInput(f"{self.path}, line {number} is corrupt: {error}.") from error
+
+    def append(self, entry: E) -> None:
+        """Write one entry completely or not at all. Raises CannotRun."""
+        line = msgspec.json.encode(entry) + b"\n"
+        with self._writing(), self.path.open("ab", buffering=0) as file:
+            size = file.tell()
+            if os.write(file.fileno(), line) < len(line):
+                file.truncate(size)
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            if self._sync:
+                os.fsync(file.fileno())
+
+    def _complete_lines(self) -> bytes:
+        try:
+            data = self.path.read_bytes() if self.path.exists() else b""
+        except OSError as error:
+            raise BadInput(f"{self.path} cannot be read: {error.strerror}.") from error
+        return data[: data.rfind(b"\n") + 1]
+
+    @contextmanager
+    def _writing(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise CannotRun(f"{self.path} cannot be written: {error.strerror}.") from error
+
+
+def read_settings(path: Path, settings_type: type[E], newest_format: int) -> E:
+    """Read the JSON file that records how a batch was started. Raises BadInput."""
+    try:
+        content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        check_format(path, content, newest_format)
+        return msgspec.convert(content, settings_type)
+    except OSError as error:
+        raise BadInput(f"{path} cannot be read: {error.strerror}.") from error
+    except msgspec.MsgspecError as error:
+        raise BadInput(f"{path} is corrupt: {error}.") from error
+
+
+def check_format(path: Path, settings: Mapping[str, Any], newest_format: int) -> None:
+    """Raise BadInput if the settings are in a format that only a newer version can read."""
+    if reason := why_unread(str(path), settings.get("format"), newest_format, settings.get("version")):
+        raise BadInput(reason)

@@ -1,0 +1,59 @@
+"""A nightly run passes only if it checked every cell and could have failed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.failure import Failure, ObservedFailure
+from raftstorm.results.nightly.comparison import nightly_verdict
+from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.reader import NightlyResult
+
+STALE = ObservedFailure(Failure("raft", "register", "linearizability", "stale-read"), "process 5 read 79")
+
+
+def entry(outcome: Outcome, *failures: ObservedFailure) -> JournalEntry:
+    return JournalEntry(
+        cell="a", number=0, seed=1, backend="sim", outcome=outcome, tested=Revision(), failures=failures
+    )
+
+
+PASSED, FAILED = entry(Outcome.VALID), entry(Outcome.INVALID, STALE)
+
+
+def result(*runs: JournalEntry, canary: tuple[JournalEntry, ...] = (FAILED,)) -> NightlyResult:
+    return NightlyResult(Path(), runs, canary, planned_cells=("a",), canary_planned=True)
+
+
+@pytest.mark.parametrize(
+    ("nightly", "verdict", "gaps"),
+    [
+        (result(PASSED), Verdict.VALID, []),
+        (result(PASSED, entry(Outcome.HARNESS)), Verdict.VALID, []),
+        (
+            result(PASSED, entry(Outcome.STARVED), entry(Outcome.UNKNOWN)),
+            Verdict.UNKNOWN,
+            ["most runs of cell a were inconclusive"],
+        ),
+        (result(PASSED, FAILED), Verdict.INVALID, []),
+        (result(), Verdict.UNKNOWN, ["cell a did not run"]),
+        (result(PASSED, canary=(PASSED,)), Verdict.UNKNOWN, ["the canary was not found"]),
+        (result(PASSED, canary=()), Verdict.UNKNOWN, ["the canary was not found"]),
+        (NightlyResult(Path(), ()), Verdict.UNKNOWN, ["no runs were executed"]),
+    ],
+)
+def test_verdict(nightly: NightlyResult, verdict: Verdict, gaps: list[str]) -> None:
+    assert (nightly_verdict(nightly, []), nightly.coverage_gaps()) == (verdict, gaps)
+
+
+def test_expected_failure_passes() -> None:
+    assert nightly_verdict(result(FAILED), ["stale read"]) is Verdict.VALID
+    assert nightly_verdict(result(FAILED, entry(Outcome.INVALID)), ["stale read"]) is Verdict.INVALID
+
+
+def test_broken_source_never_passes() -> None:
+    broken = entry(Outcome.INVALID, ObservedFailure(Failure("raft", "", BUILD, "broken-node-source"), ""))
+    assert nightly_verdict(result(broken), ["raft"]) is Verdict.UNKNOWN
