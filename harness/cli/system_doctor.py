@@ -58,7 +58,7 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
 
 
 def _format(check: Check) -> str:
-    lines = [f"{LABELS[check.ok]:8}{check.item:24} {plain(check.found, 1000)}"]
+    lines = [f"{LABELS[check.ok]:8}{check.item:32} {plain(check.found, 1000)}"]
     lines += [f"{'':10}hint: {check.hint}"] if check.hint else []
     width = shutil.get_terminal_size((120, 24)).columns
     wrapper = textwrap.TextWrapper(width, subsequent_indent=" " * 10, break_long_words=False, break_on_hyphens=False)

@@ -98,6 +98,8 @@ class Monitor:
         statuses = [sample.status for sample in latest if sample is not None and sample.time >= since_ns]
         known = [status for status in statuses if status is not None and status.role != UNAVAILABLE]
         committed = max((status.commit for status in known), default=0)
+        if not committed and sum(status.role == "leader" for status in known) > 1:
+            return False  # without indexes, a deposed leader is the only sign that the cluster has not converged
         return len(known) == len(self._nodes) and all(status.applied >= committed for status in known)
 
     def poll_faster(self, seconds: float) -> None:
