@@ -9,11 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.verdict import Result, Verdict
+
+BYPASS: Final = "bypass"
+"""The evidence key that lists node-to-node traffic which a partition did not block."""
 
 
 @dataclass(frozen=True)
@@ -24,6 +27,8 @@ class FaultCoverage:
         table = coverage(recording.history.nemesis, recording.asked_faults)
         asked = [row for row in table if row["kind"] in recording.asked_faults]  # others somebody has tried by hand
         reasons = [reason for row in asked if (reason := _missing(row))]
+        if (bypass := _bypass(recording.history.nemesis)) and not any(bypass in reason for reason in reasons):
+            reasons.append(f"traffic bypassed a partition: {bypass}")
         return Result(
             checker=self.name,
             verdict=Verdict.UNKNOWN if reasons else Verdict.VALID,
@@ -39,6 +44,16 @@ def _missing(row: Mapping[str, Any]) -> str | None:
     if not row["asked"]:
         return f"no {row['kind']} was begun: the run was too short for it"
     return f"no {row['kind']} took effect of {row['asked']} asked for ({row['reason']})"
+
+
+def _bypass(nemesis: Sequence[Event]) -> str | None:
+    """Describe the first bypass. A single one casts doubt on every partition of the run."""
+    for event in nemesis:
+        if isinstance(event.evidence, dict):
+            for details in (event.evidence, event.evidence.get("begin")):
+                if isinstance(details, dict) and isinstance(found := details.get(BYPASS), list) and found:
+                    return str(found[0])
+    return None
 
 
 def coverage(nemesis: Sequence[Event], asked_kinds: Sequence[str]) -> list[dict[str, Any]]:

@@ -1,14 +1,13 @@
-# The node image: a small Debian that is reached over SSH, with the tools that faults need, and the node.
+# The node image: a minimal Debian with sshd, the fault injection tools and the bundled Raft node.
 #
-# What changes seldom comes first, so that a changed node rebuilds the last two layers alone; every step costs seconds
-# on some storage drivers. The build context is put together by harness/image: this file, rootfs/ (bin/ beside this
-# file, and libfaketime from the installed Python package) and the node's sources. `raftstorm image build` chooses BASE.
+# Rarely changing layers come first, so a change to the node rebuilds only the last two. The build context is assembled
+# by harness/cluster/docker/image/context.py. `raftstorm image build` chooses BASE.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 LABEL raftstorm.image=node
 CMD ["node-boot"]
 
-# No service may start while packages are being installed; host keys are made for each run and never baked in.
+# No service may start while packages are being installed; host keys are generated per run and never baked in.
 RUN printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d \
  && chmod 755 /usr/sbin/policy-rc.d \
  && export DEBIAN_FRONTEND=noninteractive \

@@ -45,6 +45,8 @@ from raftstorm.harness.run.progress import Progress, display
     help="Where nodes are: docker; local, as processes; ssh, on hosts; sim, in virtual time; or auto: docker where an "
     "engine answers, and else local.  [default: auto]",
 )
+@click.option("--compose", metavar="FILE", help="Test the unmodified images of this compose file; needs --system.")
+@click.option("--services", help="The compose services that are cluster nodes, comma-separated.  [default: inferred]")
 @click.option("--inventory", help="ssh: a TOML file that names the hosts.")
 @click.option(
     "--swarm/--no-swarm",

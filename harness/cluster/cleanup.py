@@ -20,6 +20,7 @@ import docker
 import docker.errors
 
 from raftstorm.harness.cluster.docker.engine import IMAGE_LABEL, KEEP_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
+from raftstorm.harness.cluster.docker.shared_mounts import unmount
 from raftstorm.harness.cluster.local import folders
 from raftstorm.harness.cluster.owner import alive
 from raftstorm.harness.errors import CannotRun
@@ -121,6 +122,7 @@ def _sweep(client: docker.DockerClient, chosen: Chosen, filters: dict[str, Any],
     networks = _chosen(api.networks(filters=filters), chosen)
     cleaned.networks += _each(networks, "Id", api.remove_network)
     volumes = _chosen(api.volumes(filters=filters)["Volumes"] or [], chosen)
+    unmount(client, volumes)
     cleaned.volumes += _each(volumes, "Name", partial(api.remove_volume, force=True))
     return bool(containers or networks or volumes)
 

@@ -1,9 +1,9 @@
-"""A cluster: brings nodes up and down, and says what can be done to them."""
+"""The interface that every backend implements."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import Any, Protocol
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
@@ -12,26 +12,34 @@ from raftstorm.harness.world import World
 
 
 class Cluster(Protocol):
-    """`name` is the run's id. Everything made carries the label raftstorm.run=<name>."""
+    """The nodes of one run. Every resource is tagged with the run's name, so that cleanup touches nothing else."""
 
     @property
     def nodes(self) -> Sequence[Node]: ...
 
-    async def up(self) -> None:
-        """Raises CannotRun."""
-
-    async def down(self) -> None:
-        """Removes what `up` made. Safe to call twice, and after a failed `up`."""
-
     @property
     def engine(self) -> str:
-        """What the nodes run on, for the record. Known once the cluster is up."""
+        """A description of the platform, for run.json. It is available once the cluster is up."""
 
-    def able(self, world: World, system: System) -> Capabilities:
-        """What can be done to the nodes, on which `system` has been installed."""
+    async def up(self) -> None:
+        """Create the nodes. Raises CannotRun."""
+
+    async def down(self) -> None:
+        """Remove everything that `up` created. Safe to call twice, and after a failed `up`."""
 
     def leave(self) -> None:
-        """Instead of `down`, where the cluster is to outlive the run."""
+        """Detach from a cluster that should outlive the run (--keep). Called instead of `down`."""
+
+    def able(self, world: World, system: System) -> Capabilities:
+        """Return the faults that can be injected, once `system` is installed."""
 
     def shell_command(self, node: Node) -> str:
-        """What a person types to get a shell on the node (for --keep)."""
+        """Return the command that opens a shell on the node."""
+
+    def images(self) -> dict[str, dict[str, Any]]:
+        """Return the name, id and registry digests of the image of each node and supporting service."""
+        return {}
+
+    async def container_logs(self) -> dict[str, bytes]:
+        """Return the output of each service that the backend runs itself."""
+        return {}

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -29,3 +29,8 @@ async def to_the_end(work: Awaitable[T]) -> T:
         with suppress(asyncio.CancelledError):
             working.exception()  # nobody else will look at it
         raise
+
+
+async def in_thread(function: Callable[..., T], *arguments: Any) -> T:
+    """Call a blocking function in a thread, and wait for it to finish even when cancelled."""
+    return await to_the_end(asyncio.get_running_loop().run_in_executor(None, function, *arguments))

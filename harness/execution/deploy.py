@@ -10,23 +10,29 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, closing
 from dataclasses import dataclass
+from functools import partial
 from threading import Event
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution import tcpdump
+from raftstorm.harness.node.layout import DeclaredPorts
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.limitations import skipped_faults
+from raftstorm.harness.run.config.limitations import find_limitations, skipped_faults
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Display, Progress
-from raftstorm.harness.system import Demanding, System
+from raftstorm.harness.system import Demanding, System, traits
 
 if TYPE_CHECKING:
     from docker import DockerClient
+
+    from raftstorm.harness.cluster.docker.compose import Project
+
+T = TypeVar("T")
 
 AUTO: Final = "auto"
 Phase = Callable[[str], AbstractContextManager[None]]
@@ -53,8 +59,9 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
             await cluster.up()
             if deployment.plan.server is not None:
                 await server_binary.upload(deployment.plan.server, cluster.nodes, system)
-            await system.install(cluster.nodes, experiment.system_options)
-            await asyncio.gather(*(system.start(node) for node in cluster.nodes))
+            if deployment.plan.project is None:  # a compose cluster starts its own servers
+                await system.install(cluster.nodes, experiment.system_options)
+                await asyncio.gather(*(system.start(node) for node in cluster.nodes))
         yield cluster
     finally:
         if experiment.keep and cluster.nodes:
@@ -89,10 +96,12 @@ async def _containers(deployment: Deployment) -> Cluster:
 
     experiment = deployment.plan.experiment
     with deployment.phase("node image"):
-        image = await _prepare_image(experiment, deployment.display, deployment.progress)
+        image = await _build_in_thread(partial(_image, experiment, deployment.display), deployment.progress)
     skipped = skipped_faults(experiment)
     if skipped:
         deployment.display.say(f"without {' and '.join(skipped)} faults: {fuse.MISSING}")
+    if deployment.plan.project is not None:
+        return await _compose(deployment, deployment.plan.project, image)
     return DockerCluster(
         deployment.name,
         deployment.plan.node_names,
@@ -100,6 +109,27 @@ async def _containers(deployment: Deployment) -> Cluster:
         keep=experiment.keep,
         frail_disks=experiment.faulty_disks,
         clock_rates=deployment.plan.clock_rates,
+        ports=_declared_ports(experiment),
+    )
+
+
+async def _compose(deployment: Deployment, project: Project, image: str) -> Cluster:
+    from raftstorm.harness.cluster.docker.compose.cluster import ComposeCluster
+    from raftstorm.harness.cluster.docker.compose.images import prepare_images
+
+    experiment = deployment.plan.experiment
+    with deployment.phase("service images"):
+        images = await _build_in_thread(partial(prepare_images, project), deployment.progress)
+    limitations = find_limitations(experiment, project=project)
+    return ComposeCluster(
+        deployment.name,
+        project,
+        images,
+        traits(plugins.load("system", experiment.system)),
+        image=image,
+        keep=experiment.keep,
+        faulty_disks=experiment.faulty_disks and not {"power", "disks"} <= limitations.keys(),
+        notify=deployment.display.say,
     )
 
 
@@ -117,6 +147,7 @@ async def _hosts(deployment: Deployment) -> Cluster:
         say=deployment.display.say,
         keep=experiment.keep,
         clock_rates=deployment.plan.clock_rates,
+        ports=_declared_ports(experiment),
     )
 
 
@@ -133,7 +164,13 @@ async def _processes(deployment: Deployment) -> Cluster:
         keep=experiment.keep,
         frail_disks=experiment.faulty_disks,
         clock_rates=deployment.plan.clock_rates,
+        ports=_declared_ports(experiment),
     )
+
+
+def _declared_ports(experiment: Experiment) -> DeclaredPorts:
+    declared = traits(plugins.load("system", experiment.system))
+    return DeclaredPorts(declared.client_ports, declared.peer_ports)
 
 
 def _prerequisites(experiment: Experiment) -> dict[str, str]:
@@ -150,8 +187,8 @@ _FACTORIES: Final[Mapping[str, Callable[[Deployment], Awaitable[Cluster]]]] = {
 """Cluster factories by backend name. They do not start the cluster."""
 
 
-async def _prepare_image(experiment: Experiment, display: Display, progress: Progress) -> str:
-    """Prepares the image in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
+async def _build_in_thread(build: Callable[[Callable[[str], None]], T], progress: Progress) -> T:
+    """Prepares images in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
     cancelled = Event()
 
     def note(detail: str) -> None:
@@ -160,7 +197,7 @@ async def _prepare_image(experiment: Experiment, display: Display, progress: Pro
         progress.note(detail)
 
     try:
-        return await asyncio.to_thread(_image, experiment, display, note)
+        return await asyncio.to_thread(build, note)
     except asyncio.CancelledError:
         cancelled.set()
         raise
@@ -177,6 +214,8 @@ def _image(experiment: Experiment, display: Display, note: Callable[[str], None]
         _report_removed(removed.containers or removed.networks or removed.volumes, display)
         if experiment.image is not None:
             return require(experiment.image, client)
+        if experiment.compose is not None:
+            return ensure(note, client)
         system = plugins.load("system", experiment.system)
         return ensure(
             note, client, packages=server_binary.required_packages(system, own_server=experiment.server is not None)

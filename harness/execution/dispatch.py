@@ -41,7 +41,7 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
 
     Raises BadInput or CannotRun before anything is started.
     """
-    cluster, notice = choose_backend(options.get("cluster", AUTO), image=options.get("image"))
+    cluster, notice = choose_backend(options.get("cluster", AUTO), image=options.get("image") or options.get("compose"))
     plan = read_plan(options, {"cluster": cluster})
     experiment = plan.experiment
     system = plugins.load("system", experiment.system)

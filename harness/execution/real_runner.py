@@ -46,6 +46,7 @@ from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.run.steering.controller import Steering
 from raftstorm.harness.script import write_script
+from raftstorm.harness.shell.server import LOG
 from raftstorm.harness.system import System, TellsVersion, traits
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.errors import StoreError
@@ -176,6 +177,7 @@ class Runner:
                 wall_base_ns=world.wall_base_ns,
                 mono_base_ns=world.mono_base_ns,
                 engine=cluster.engine,
+                images=cluster.images(),
             )
             with self._folder.status_path.open("ab", buffering=0) as status_file:
                 await self._run_on_cluster(world, cluster, status_file)
@@ -275,6 +277,15 @@ class Runner:
     async def _collect(self, cluster: Cluster) -> None:
         """Downloads every node's logs and traces. An unreachable node does not affect the others."""
         await asyncio.gather(*(self._collect_node(node) for node in cluster.nodes))
+        nodes = {node.name for node in cluster.nodes}
+        for name, output in (await cluster.container_logs()).items():
+            # Checkers read only node.log, so a supporting service's errors are never blamed on the system.
+            path = self._folder.node_folder(name) / (LOG if name in nodes else "service.log")
+            try:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                write_atomically(path, output)
+            except (OSError, StoreError) as error:
+                log.warning("the log of %s was not saved: %s", name, error)
 
     async def _collect_node(self, node: Node) -> None:
         target = self._folder.node_folder(node.name)
@@ -282,14 +293,18 @@ class Runner:
             target.mkdir(parents=True, exist_ok=True)
         if self._capture is not None:
             await self._capture.collect(node, target)
-        for name, path in self._system.log_files(node).items():
+        for name, path in () if node.server else self._system.log_files(node).items():
             try:
                 write_atomically(target / name, await node.control.read_file(path))
             except (RaftstormError, StoreError) as error:
                 log.warning("%s of %s was not collected: %s", name, node.name, error)
 
     def _evidence(self, cluster: Cluster) -> dict[str, int | None]:
-        files = [f"nodes/{node.name}/{name}" for node in cluster.nodes for name in self._system.log_files(node)]
+        files = [
+            f"nodes/{node.name}/{name}"
+            for node in cluster.nodes
+            for name in ([LOG] if node.server else self._system.log_files(node))
+        ]
         return file_sizes(self._folder, [HISTORY, *files])
 
 

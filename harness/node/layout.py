@@ -8,7 +8,9 @@ folders below another one, for nodes that share a machine.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import count
 from typing import Any, Final
 
 CLIENT_PORT: Final = 8000
@@ -37,6 +39,12 @@ class Layout:
     peer_port: int = PEER_PORT
     clock_rate: float = 1.0
     """How many seconds the server's monotonic clock counts in a true second (harness/run/config/clock_drift.py)."""
+    ports: Mapping[int, int] = field(default_factory=dict, hash=False)
+    """Maps the system's standard port numbers to the ports that the server must listen on."""
+
+    def listen_port(self, port: int) -> int:
+        """Return the port to listen on for one of the system's `client_ports` or `peer_ports`."""
+        return self.ports.get(port, port)
 
     @property
     def clock_file(self) -> str:
@@ -58,3 +66,33 @@ def under(prefix: str, **others: Any) -> Layout:
     are elsewhere."""
     folders = {name: f"{prefix}/{name}" for name in ("config", "data", "logs", "state", "code", "tools")}
     return Layout(**{**folders, "faketime": f"{prefix}/tools/libfaketime.so.1", **others})
+
+
+@dataclass(frozen=True)
+class DeclaredPorts:
+    """A system's standard port numbers. The first of each kind is the main one, and a port may be of both kinds."""
+
+    client: Sequence[int] = ()
+    peer: Sequence[int] = ()
+
+    def assign(self, layout: Layout, allocate: Callable[[], int] | None = None) -> Layout:
+        """Return the layout with a listening port for every declared port.
+
+        The main ports take the layout's own. Others come from `allocate`, or else keep their number if it is free.
+        """
+        ports = dict.fromkeys(self.peer[:1], layout.peer_port) | dict.fromkeys(self.client[:1], layout.client_port)
+        for port in (*self.client, *self.peer):
+            if port not in ports:
+                taken = {layout.client_port, layout.peer_port, *ports.values()}
+                ports[port] = allocate() if allocate else next(free for free in count(port) if free not in taken)
+        return replace(layout, ports=ports, peer_port=ports[self.peer[0]] if self.peer else layout.peer_port)
+
+    def client_listeners(self, layout: Layout) -> list[int]:
+        return [layout.client_port, *map(layout.listen_port, self.client[1:])]
+
+    def peer_listeners(self, layout: Layout) -> list[int]:
+        return [layout.peer_port, *map(layout.listen_port, self.peer[1:])]
+
+
+NO_PORTS: Final = DeclaredPorts()
+"""A system that declares nothing gets one client port and one peer port."""

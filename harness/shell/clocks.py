@@ -17,6 +17,7 @@ from typing import Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state
+from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.shell.shell import Details, Trouble, on_each, run, script
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
@@ -103,7 +104,7 @@ class ShellClocks:
         return {"set_s": _rounded(clock.total_s), "process": state}
 
     async def _process_state(self, node: Node) -> str:
-        pid = await self._system.pid(node)
+        pid = await node_pid(self._system, node)
         return GONE if pid is None else await process_state(node, pid)
 
     async def _verify(self, clock: _NodeClock) -> Details:

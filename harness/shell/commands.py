@@ -9,6 +9,7 @@ from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
+from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, reason
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
@@ -52,7 +53,7 @@ class ShellCommands:
         return await on_each(self._world, {name: act(self._nodes[name]) for name in names}, name="shell")
 
     async def _run(self, node: Node, *, command: str, hoped: int, timeout_s: float) -> Details:
-        line = shlex.join(["env", *_known(node, await self._system.pid(node)), "sh", "-c", command])
+        line = shlex.join(["env", *_known(node, await node_pid(self._system, node)), "sh", "-c", command])
         finished = await node.control.run(line, timeout_s=timeout_s)
         if finished.exit_code != hoped:
             raise Trouble(f"{node.name}: `{command}`: {reason(finished) if finished.exit_code else 'it still holds'}")

@@ -20,8 +20,8 @@ from raftstorm.harness.node.capabilities import DiskFailure, Evidence, Harm, Sto
 from raftstorm.harness.shell.corruption import Durable, Wound, draw_wound, patterns, too_many
 from raftstorm.harness.shell.inspect import GONE, signal
 from raftstorm.harness.shell.processes import ANSWER_TIMEOUT_S, ASK_AGAIN_S, ShellProcesses
-from raftstorm.harness.shell.server import printed
-from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, reason
+from raftstorm.harness.shell.server import node_pid, printed, start_node
+from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, reason, run
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
@@ -29,6 +29,8 @@ ANSWER_S: Final = 30.0
 """An answer takes a few hundredths of a second; on a very busy machine it has taken ten seconds."""
 AT_WORK_S: Final = 3.0
 """How long a power failure waits for the server to do what it is aimed at. Then the power fails anyway."""
+SEEDED_MARKER: Final = "disk-seeded"
+"""A file in the state directory whose timestamp separates a disk's initial content from a managed server's writes."""
 STATUS: Final = {"do": "status"}
 POWER_ON: Final = {"do": "power"}
 REPAIR: Final = {"do": "repair"}
@@ -74,6 +76,13 @@ async def ask(node: Node, *words: dict[str, Any] | str) -> list[Details]:
     return [msgspec.json.decode(line, type=dict[str, Any]) for line in finished.stdout.splitlines()]
 
 
+async def _check_disk_used(node: Node) -> None:
+    """Raise Trouble if an unmodified image keeps its data elsewhere, where a disk fault would test nothing."""
+    written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+    if node.server is not None and not await run(node, written):
+        raise Trouble(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
+
+
 class OnDisks:
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         self._world = world
@@ -94,7 +103,7 @@ class OnDisks:
         return evidence(details, [started.trouble] if started.trouble else [])
 
     async def _pid(self, node: Node) -> int:
-        pid = await self._system.pid(node)
+        pid = await node_pid(self._system, node)
         if pid is None:
             raise Trouble(f"{node.name}: no server process is running")
         return pid
@@ -108,7 +117,7 @@ class OnDisks:
     async def _try_start(self, node: Node) -> Details:
         """Whether the server starts, and what it said if it did not."""
         try:
-            pid = await self._system.start(node)
+            pid = await start_node(self._system, node)
             if not await self._serves(node):
                 raise ServerEnded(node.name, await printed(node))
             return {"starts": True, "pid": pid}
@@ -119,7 +128,7 @@ class OnDisks:
         """Whether it keeps running after all: on a busy machine it may take longer to refuse than `start` waits."""
         last_ns = self._world.now() + int(ANSWER_S * 1e9)
         while await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
-            if await self._system.pid(node) is None:
+            if await node_pid(self._system, node) is None:
                 return False
             if self._world.now() > last_ns:
                 break
@@ -141,6 +150,7 @@ class ShellPower(OnDisks):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _cut(self, node: Node, after_effects: int | None, torn: bool) -> Details:
+        await _check_disk_used(node)
         pid = await self._pid(node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
         [outage] = await ask(node, {**command, "within_s": AT_WORK_S})
@@ -186,6 +196,7 @@ class HarmedDisks(OnDisks, ABC):
 
     async def _harm(self, node: Node, harm: Harm, among: Sequence[str]) -> Details:
         """`among`: patterns of the paths that may be hit."""
+        await _check_disk_used(node)
         killed = await self._kill(node)
         wound = draw_wound(await self._durable(node), harm, self._rng, among)
         if wound is None:
@@ -214,12 +225,14 @@ class ShellDisks(HarmedDisks):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _slow(self, node: Node, sync_s: float) -> Details:
+        await _check_disk_used(node)
         _, probe = await ask(node, {"do": "set", "sync_s": sync_s}, PROBE)
         if probe["sync"] != "ok" or probe["sync_s"] < _SLOW_SHARE * sync_s:
             raise Trouble(f"{node.name}: a sync took {probe['sync_s']:g} s, not {sync_s:g} s")
         return {"probe": probe}
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
+        await _check_disk_used(node)
         reads = failure is DiskFailure.READS
         killed = await self._kill(node) if reads else {}
         _, probe = await ask(node, {"do": "set", **_SETTINGS[failure]}, PROBE)

@@ -34,8 +34,12 @@ async def starved_s(node: Node, pid: int) -> float:
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
     """Sends a signal and waits until the state letter matches the shell pattern `until` (at most three seconds).
     Returns the state. Raises Trouble, ControlError."""
+    send = f"kill -{name} {pid} 2>/dev/null"
+    if node.server is not None:
+        # The main process may be only an entrypoint script. The second pass catches a child forked during the first.
+        send = f"for _ in 1 2; do kill -{name} $({node.server.list_pids}) 2>/dev/null; done"
     script = (
-        f"kill -{name} {pid} 2>/dev/null; n=0; "
+        f"{send}; n=0; "
         f'while s=$({state_command(pid)}); case "$s" in {until}) false;; *) true;; esac && [ $n -lt {_POLLS} ]; '
         f'do n=$((n+1)); sleep {_POLL_S}; done; echo "$s"'
     )

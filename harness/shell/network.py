@@ -16,9 +16,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.checkers.faults import BYPASS
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.barrier import Barrier, PacketFilter
+from raftstorm.harness.shell.bypass import BypassDetector
 from raftstorm.harness.shell.probe import REACHED, SILENT
 from raftstorm.harness.shell.shell import Trouble, by_name, evidence
 from raftstorm.harness.world import World
@@ -33,10 +35,17 @@ HEALED_PROBE_S: Final = 1.0
 
 
 class ShellNetwork:
-    def __init__(self, world: World, nodes: Sequence[Node], barrier: Barrier | None = None) -> None:
+    def __init__(
+        self,
+        world: World,
+        nodes: Sequence[Node],
+        barrier: Barrier | None = None,
+        detector: BypassDetector | None = None,
+    ) -> None:
         """`barrier` None: a packet filter."""
         self._world = world
         self._barrier = barrier or PacketFilter()
+        self._detector = detector
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
 
@@ -57,7 +66,12 @@ class ShellNetwork:
             if proof.effective:
                 break
             proof = await self._proof(fault, links, sources)
+        if bypasses := await self._bypasses(fault, links):
+            return evidence(proof.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
         return proof
+
+    async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
+        return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
 
     async def _proof(self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]) -> Evidence:
         outcomes = await self._probe(links, CUT_PROBE_S)
@@ -82,12 +96,14 @@ class ShellNetwork:
 
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
         targets = self._sources(links)
+        bypasses = await self._bypasses(fault, links)
         unblocks = {name: self._barrier.unblock(self._nodes[name], fault) for name in targets}
         await gather(self._world, unblocks, name="heal")
         left = await self._leftovers(targets)
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
         kept = [f"{name} still has the rules of {fault}" for name in left if self._barrier.rule_of(fault) in left[name]]
-        return evidence({"probes": by_link(outcomes), "rules_left": kept}, kept + unreached(outcomes))
+        details = {"probes": by_link(outcomes), "rules_left": kept, **({BYPASS: bypasses} if bypasses else {})}
+        return evidence(details, kept + unreached(outcomes))
 
     async def verify_healed(self) -> Evidence:
         pairs = [Link(source, target) for source in self._nodes for target in self._nodes if source != target]

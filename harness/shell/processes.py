@@ -8,6 +8,7 @@ from typing import Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state, signal, starved_s
+from raftstorm.harness.shell.server import node_pid, start_node
 from raftstorm.harness.shell.shell import Details, Trouble, by_name, on_each
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
@@ -52,7 +53,7 @@ class ShellProcesses:
 
     async def _start(self, node: Node) -> Details:
         """Starts the server if it is down (a repeated restart may find it running)."""
-        return {"pid": await self._system.pid(node) or await self._system.start(node)}
+        return {"pid": await node_pid(self._system, node) or await start_node(self._system, node)}
 
     async def _restart(self, node: Node) -> Details:
         pid = (await self._start(node))["pid"]
@@ -95,7 +96,7 @@ class ShellProcesses:
         return {"pid": pid, "state": state}
 
     async def _pid(self, node: Node) -> int:
-        pid = await self._system.pid(node)
+        pid = await node_pid(self._system, node)
         if pid is None:
             raise Trouble(f"{node.name}: no server process is running")
         return pid

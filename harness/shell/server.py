@@ -14,6 +14,7 @@ from typing import Any, Final
 from raftstorm.harness.errors import ControlError, ServerEnded
 from raftstorm.harness.node import Finished, Node
 from raftstorm.harness.node.layout import Layout
+from raftstorm.harness.system import System
 
 START_TIMEOUT_S: Final = 60.0
 LOG: Final = "node.log"
@@ -59,6 +60,16 @@ async def server_pid(node: Node) -> int | None:
     return int(printed) if printed.strip() else None
 
 
+async def start_node(system: System, node: Node) -> int:
+    """Start a node's server, through the backend if it manages the server and otherwise through the system."""
+    return await (node.server or system).start(node)
+
+
+async def node_pid(system: System, node: Node) -> int | None:
+    """Return the pid of a node's server, whoever started it, or None if it is down."""
+    return await (server_pid(node) if node.server else system.pid(node))
+
+
 async def end_server(node: Node) -> None:
     """Kills the server, if one is running, and returns once it is gone. Raises ControlError."""
     kill = 'kill -KILL "$pid" 2>/dev/null; sleep 0.05'
@@ -89,6 +100,8 @@ def log_path(node: Node) -> str:
 
 async def printed(node: Node) -> str:
     """The last lines of the log. Raises ControlError."""
+    if node.server is not None:
+        return await node.server.log_tail()
     return await do(node, "read the server's log", f"tail -n 5 {shlex.quote(log_path(node))}")
 
 

@@ -21,7 +21,8 @@ def main() -> None:
     parser.add_argument("--control", required=True, help="a socket for commands, which will be created")
     arguments = parser.parse_args()
     filesystem = FileSystem(Volume(FolderStore(arguments.store)), str(arguments.store))
-    pyfuse3.init(filesystem, str(arguments.mount), {"fsname=raftstorm", "default_permissions"})
+    # allow_other admits servers that do not run as root.
+    pyfuse3.init(filesystem, str(arguments.mount), {"fsname=raftstorm", "default_permissions", "allow_other"})
     trio.run(_serve, filesystem, arguments.control)
 
 

@@ -16,7 +16,7 @@ import signal
 import stat
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
@@ -71,6 +71,15 @@ class Syncs:
     slowest_s: float = 0.0
 
 
+def _kill_session(leader: int) -> None:
+    """Kill a server and its children. One that survived its entrypoint script would see I/O errors, not power loss."""
+    os.kill(leader, signal.SIGKILL)
+    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
+        with suppress(ProcessLookupError, PermissionError):
+            if os.getsid(pid) == leader:
+                os.kill(pid, signal.SIGKILL)
+
+
 class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     """The methods for the kernel's requests have pyfuse3's names."""
 
@@ -94,7 +103,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     async def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
         """Kills the server and discards unsynced data. The disk is off from now on."""
-        os.kill(pid, signal.SIGKILL)
+        _kill_session(pid)
         self.faults.off = True
         fuse, self.fuse = self.fuse, None
         async with self._stored:

@@ -1,23 +1,19 @@
-"""Nodes in Docker containers.
+"""The Docker backend: one network per run, and one container per node.
 
-A cluster is a network and a container for each node. Containers run an SSH daemon under a small init process, and the
-server under test is started over SSH. SSH and the client port are published at an address that can be reached from here
-(published.py), at ports that the kernel picks. So containers need not be reachable directly, which is impossible with
-Docker Desktop.
-
-Everything is created and removed in parallel, since each step takes the engine tenths of a second. Each run has new
-keys, which containers get as environment variables, so a container is ready when its daemon is.
+A container runs sshd under a small init process, and the server under test is started over SSH. The SSH and client
+ports are published at ephemeral host ports, because container addresses are unreachable with Docker Desktop. Each run
+generates new keys and passes them in the environment, so a container is ready as soon as sshd is.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import docker
 import docker.errors
@@ -25,6 +21,7 @@ import paramiko
 from docker.types import Mount
 
 from raftstorm.harness.cluster.cleanup import remove_run
+from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.engine import KEEP_LABEL, NODE_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
 from raftstorm.harness.cluster.docker.fuse import DEVICE
 from raftstorm.harness.cluster.docker.image import require
@@ -32,13 +29,13 @@ from raftstorm.harness.cluster.docker.limits import ContainerLimits
 from raftstorm.harness.cluster.docker.podman import limit, name_and_version
 from raftstorm.harness.cluster.docker.published import LOOPBACK, at, check_reached, port_of, published_at
 from raftstorm.harness.cluster.owner import owner
-from raftstorm.harness.cluster.together import all_of, to_the_end
+from raftstorm.harness.cluster.together import all_of, in_thread
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.control.ssh import Endpoint, SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
-from raftstorm.harness.node import Node
+from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.node.layout import CLIENT_PORT, IMAGE, PEER_PORT
+from raftstorm.harness.node.layout import IMAGE, NO_PORTS, DeclaredPorts, Layout
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.disks import wait_for_disk
 from raftstorm.harness.system import System
@@ -46,27 +43,33 @@ from raftstorm.harness.world import World
 
 SSH_PORT: Final = 22
 STORE: Final = "/var/lib/raftstorm-store"
-"""The mount point of the volume, with the durable data, if the data folder is on a disk that can fail."""
-
-T = TypeVar("T")
+"""The mount point of the volume that backs a faulty disk."""
 
 CAPABILITIES: Final = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "SYS_CHROOT")
-"""Packet filters, pings and copies of packets, and what sshd needs: its port, where the engine keeps low ones for the
-privileged (Podman does), and to separate its privileges. Killing and stopping
-need none: everything runs as root in there. The clock cannot be set (no SYS_TIME)."""
-
+"""What iptables, raw sockets and sshd need. SYS_TIME is absent, so a node cannot set the host's clock."""
 MOUNTING: Final = "SYS_ADMIN"
-"""What a file system in user space needs. Only nodes that have one get this capability."""
+"""The capability that FUSE needs. Only nodes with a faulty disk get it."""
 
-_TRY_S: Final = 2.0
-_TRIES: Final = 15
-"""A daemon answers within half a second, but on a busy machine it may take many times as long."""
+_CONNECT_TIMEOUT_S: Final = 2.0
+_CONNECT_ATTEMPTS: Final = 15
+"""sshd normally responds within half a second, but takes many times longer on a busy machine."""
 
 
-class DockerCluster:
-    """A `Cluster`. `keep`: it will outlive the run, so the next run must not remove it as a leftover. `frail_disks`:
-    the nodes' data are on disks that can lose power and fail (node_image/disk). `clock_rates`: those of nodes whose
-    clocks drift."""
+@dataclass(frozen=True, kw_only=True)
+class NodeSpec:
+    """The settings that differ between containers of the node image."""
+
+    hostname: str
+    aliases: Sequence[str]
+    layout: Layout
+    client_ports: Sequence[int]
+    mounts: Sequence[Mount] = ()
+    capabilities: Sequence[str] = ()
+    host_options: Mapping[str, Any] = field(default_factory=dict)
+
+
+class DockerCluster(Cluster):
+    """Nodes in containers. `keep` protects them from the next run's cleanup; `frail_disks` enables disk faults."""
 
     def __init__(
         self,
@@ -77,29 +80,40 @@ class DockerCluster:
         keep: bool = False,
         frail_disks: bool = False,
         clock_rates: Mapping[str, float] | None = None,
+        ports: DeclaredPorts = NO_PORTS,
     ) -> None:
         self._name = name
         self._node_names = tuple(node_names)
         self._image = image
-        self._frail_disks = frail_disks
+        self._faulty_disks = frail_disks
         self._clock_rates = clock_rates or {}
+        self._ports = ports
         self._labels = {RUN_LABEL: name, OWNER_LABEL: owner()} | ({KEEP_LABEL: "true"} if keep else {})
+        self._network = self._resource_name("net")
         self._client: docker.DockerClient | None = None
         self._host = LOOPBACK
         """The address at which nodes publish their ports."""
         self._nodes: tuple[Node, ...] = ()
         self._controls: dict[str, SshControl] = {}
-        self._made = False
+        self._routes: dict[Address, Address] = {}
+        self._owns_name = False
 
     @property
     def nodes(self) -> Sequence[Node]:
         return self._nodes
 
     @property
-    def engine(self) -> str:
-        """The engine's version, for the record. Known once the cluster is up."""
+    def client(self) -> docker.DockerClient:
         assert self._client is not None, "the cluster has not been brought up"
-        return name_and_version(self._client)
+        return self._client
+
+    @property
+    def engine(self) -> str:
+        return name_and_version(self.client)
+
+    def images(self) -> dict[str, dict[str, Any]]:
+        with told(f"inspect the image {self._image}"):
+            return dict.fromkeys(self._node_names, image_record(self._image, self.client.images.get(self._image).attrs))
 
     async def up(self) -> None:
         try:
@@ -117,69 +131,60 @@ class DockerCluster:
 
     def _remove(self, client: docker.DockerClient) -> None:
         with closing(client):
-            if self._made:
+            if self._owns_name:
                 remove_run(client, self._name)
-                self._made = False
+                self._owns_name = False
 
     def leave(self) -> None:
-        """Containers stay by themselves."""
+        """Do nothing: containers keep running without the harness."""
 
     def able(self, world: World, system: System) -> Capabilities:
-        reached = capabilities(world, self._nodes, system, frail_disks=self._frail_disks)
-        assert reached.processes is not None
-        return replace(reached, limits=ContainerLimits(world, self._nodes, system, reached.processes, self._update))
+        common = capabilities(world, self._nodes, system, frail_disks=self._faulty_disks)
+        assert common.processes is not None
+        return replace(common, limits=ContainerLimits(world, self._nodes, system, common.processes, self._set_limits))
 
-    async def _update(self, node: Node, **limits: Any) -> None:
-        """Raises CannotRun."""
-        await _in_thread(partial(self._limit, node, **limits))
-
-    def _limit(self, node: Node, **limits: Any) -> None:
-        assert self._client is not None, "the cluster has not been brought up"
+    async def _set_limits(self, node: Node, **limits: Any) -> None:
         with told(f"limit node {node.name}"):
-            limit(self._client, self._container(node.name), **limits)
+            await in_thread(partial(limit, self.client, self._resource_name(node.name), **limits))
 
     def shell_command(self, node: Node) -> str:
-        return f"docker exec -it {self._container(node.name)} bash"
+        return f"docker exec -it {self._resource_name(node.name)} bash"
 
     async def _up(self) -> None:
-        self._client = client = await _in_thread(connect)
-        await _in_thread(require, self._image, client)
-        self._host = await _in_thread(published_at, client)
-        network = await _in_thread(self._make_network, client)
-        client_key = generate()
-        made = [_in_thread(self._make_node, client, network, name, client_key) for name in self._node_names]
-        self._nodes = tuple(await all_of(made))
-        await all_of([self._connect(client, node) for node in self._nodes])
-        if self._frail_disks:
+        self._client = await in_thread(connect)
+        await in_thread(require, self._image, self.client)
+        self._host = await in_thread(published_at, self.client)
+        await in_thread(self._create_network)
+        key = generate()
+        self._nodes = tuple(await all_of([in_thread(self._create_node, name, key) for name in self._node_names]))
+        await all_of([self._connect(node) for node in self._nodes])
+        if self._faulty_disks:
             await all_of([wait_for_disk(node) for node in self._nodes])
 
-    async def _connect(self, client: docker.DockerClient, node: Node) -> None:
-        """Waits until the node's daemon answers, or its container has ended."""
-        control = self._controls[node.name]
-        for last in (False,) * (_TRIES - 1) + (True,):
+    async def _connect(self, node: Node) -> None:
+        """Wait until the node's sshd responds or its container exits."""
+        for attempt in range(1, _CONNECT_ATTEMPTS + 1):
             try:
-                await control.connect(timeout_s=_TRY_S)
+                await self._controls[node.name].connect(timeout_s=_CONNECT_TIMEOUT_S)
                 return
             except ControlError:
-                await _in_thread(self._check_runs, client, node)
-                if last:
+                await in_thread(self._check_running, node)
+                if attempt == _CONNECT_ATTEMPTS:
                     raise
 
-    def _check_runs(self, client: docker.DockerClient, node: Node) -> None:
-        """Raises CannotRun if there is no point in waiting any longer."""
-        with told(f"look at the container of node {node.name}"):
-            facts = client.api.inspect_container(self._container(node.name))
-            if not facts["State"]["Running"]:
-                raise CannotRun(_ended(client, facts, node.name))
-        check_reached(client, facts, node.name, self._host, SSH_PORT)
+    def _check_running(self, node: Node) -> None:
+        """Raise CannotRun if waiting longer for the node is pointless."""
+        with told(f"inspect the container of node {node.name}"):
+            container = self.client.api.inspect_container(self._resource_name(node.name))
+            if not container["State"]["Running"]:
+                raise _exited_error(self.client, container, node.name)
+        check_reached(self.client, container, node.name, self._host, SSH_PORT)
 
-    def _make_network(self, client: docker.DockerClient) -> str:
-        """Returns its name. It is created first because that decides who owns the run's name: from then on, everything
-        with this name is ours."""
-        name = self._container("net")
+    def _create_network(self) -> None:
+        """Create the network first: it acts as the lock on the run's name."""
         try:
-            with told(f"make the network {name}"):
-                client.networks.create(name, driver="bridge", labels=self._labels, check_duplicate=True)
+            with told(f"create the network {self._network}"):
+                self.client.networks.create(self._network, driver="bridge", labels=self._labels, check_duplicate=True)
         except CannotRun as error:
             if isinstance(error.__cause__, docker.errors.APIError) and error.__cause__.status_code == 409:
                 raise CannotRun(
@@ -187,83 +192,88 @@ class DockerCluster:
                     "one with `raftstorm clean`."
                 ) from error
             raise
-        self._made = True
-        return name
+        self._owns_name = True
 
-    def _make_node(
-        self,
-        client: docker.DockerClient,
-        network: str,
-        name: str,
-        client_key: paramiko.PKey,
-    ) -> Node:
-        labels, host_key = self._labels | {NODE_LABEL: name}, generate()
+    def _node_spec(self, name: str) -> NodeSpec:
+        layout = self._ports.assign(replace(IMAGE, clock_rate=self._clock_rates.get(name, 1.0)))
+        return NodeSpec(hostname=name, aliases=[name], layout=layout, client_ports=self._ports.client_listeners(layout))
+
+    def _create_node(self, name: str, client_key: paramiko.PKey) -> Node:
+        api, labels, host_key = self.client.api, self._labels | {NODE_LABEL: name}, generate()
         with at(self._host), told(f"start the container of node {name}"):
-            container = client.api.create_container(
+            spec = self._node_spec(name)
+            created = api.create_container(
                 self._image,
-                name=self._container(name),
-                hostname=name,
+                name=self._resource_name(name),
+                hostname=spec.hostname,
                 labels=labels,
                 environment={
                     "RAFTSTORM_HOST_KEY": private_text(host_key),
                     "RAFTSTORM_CLIENT_KEY": public_text(client_key),
-                    **({"RAFTSTORM_STORE": STORE} if self._frail_disks else {}),
+                    **({"RAFTSTORM_STORE": STORE} if self._faulty_disks else {}),
                 },
-                ports=[SSH_PORT, CLIENT_PORT],
-                host_config=self._host_config(client, labels),
-                networking_config={"EndpointsConfig": {network: {"Aliases": [name]}}},
+                ports=[SSH_PORT, *spec.client_ports],
+                host_config=self._host_config(spec, labels),
+                networking_config={"EndpointsConfig": {self._network: {"Aliases": list(spec.aliases)}}},
             )
-            client.api.start(container["Id"])
-            facts = client.api.inspect_container(container["Id"])
-        return self._node(client, facts, name, host_key, client_key)
-
-    def _host_config(self, client: docker.DockerClient, labels: dict[str, str]) -> dict[str, Any]:
-        """Data and logs are on anonymous volumes: these are removed with the container, and writing and syncing does
-        not go through the storage driver of images. The clock's control file is in memory, since the server reads it
-        whenever it reads the wall clock, and some storage drivers make that a thousand times slower."""
-        data = STORE if self._frail_disks else IMAGE.data
-        config: dict[str, Any] = client.api.create_host_config(
-            init=True,
-            port_bindings=dict.fromkeys((SSH_PORT, CLIENT_PORT), (self._host, None)),
-            mounts=[Mount(target=target, source=None, type="volume", labels=labels) for target in (data, IMAGE.logs)],
-            tmpfs={IMAGE.state: "size=1m,mode=0755"},
-            **privileges(client, mounting=self._frail_disks),
-        )
-        return config
-
-    def _node(
-        self,
-        client: docker.DockerClient,
-        facts: dict[str, Any],
-        name: str,
-        host_key: paramiko.PKey,
-        client_key: paramiko.PKey,
-    ) -> Node:
-        ports = facts["NetworkSettings"]["Ports"]
-        [network] = facts["NetworkSettings"]["Networks"].values()
-        if not network["IPAddress"] or not ports:
-            raise CannotRun(_ended(client, facts, name))
-        control = SshControl(Endpoint(name, self._host, port_of(facts, SSH_PORT), (host_key,), (client_key,)))
-        self._controls[name] = control
+            api.start(created["Id"])
+            container = api.inspect_container(created["Id"])
+        [network] = container["NetworkSettings"]["Networks"].values()
+        if not network["IPAddress"] or not container["NetworkSettings"]["Ports"]:
+            raise _exited_error(self.client, container, name)
+        self._add_routes(container, spec.aliases)
+        endpoint = Endpoint(name, self._host, port_of(container, SSH_PORT), (host_key,), (client_key,))
+        self._controls[name] = SshControl(endpoint)
         return Node(
             name=name,
             host=self._host,
-            port=port_of(facts, CLIENT_PORT),
-            peer_address=f"{network['IPAddress']}:{PEER_PORT}",
-            control=control,
-            layout=replace(IMAGE, clock_rate=self._clock_rates.get(name, 1.0)),
+            port=port_of(container, spec.layout.client_port),
+            peer_address=f"{network['IPAddress']}:{spec.layout.peer_port}",
+            control=self._controls[name],
+            layout=spec.layout,
+            routes=self._routes,
         )
 
-    def _container(self, part: str) -> str:
-        """Docker allows fewer characters in names than folders do."""
+    def _host_config(self, spec: NodeSpec, labels: dict[str, str]) -> dict[str, Any]:
+        # Data and logs go on anonymous volumes, which bypass the storage driver. The clock offset file goes on a tmpfs:
+        # the server reads it on every wall-clock read, and some storage drivers make that a thousand times slower.
+        data = STORE if self._faulty_disks else IMAGE.data
+        volumes = [Mount(target=target, source=None, type="volume", labels=labels) for target in (data, IMAGE.logs)]
+        options = privileges(self.client, mounting=self._faulty_disks)
+        options["cap_add"] += spec.capabilities
+        config: dict[str, Any] = self.client.api.create_host_config(
+            init=True,
+            port_bindings=dict.fromkeys((SSH_PORT, *spec.client_ports), (self._host, None)),
+            mounts=[*volumes, *spec.mounts],
+            tmpfs={IMAGE.state: "size=1m,mode=0755"},
+            **options,
+            **spec.host_options,
+        )
+        return config
+
+    def _add_routes(self, container: dict[str, Any], aliases: Sequence[str]) -> None:
+        """Route every name and address of a container to its published ports."""
+        settings, name = container["NetworkSettings"], container["Name"].lstrip("/")
+        addresses = [network["IPAddress"] for network in (settings["Networks"] or {}).values()]
+        ports = {int(port.partition("/")[0]) for port, bindings in (settings["Ports"] or {}).items() if bindings}
+        for host in (*aliases, *addresses, name, f"{name}.{self._network}"):  # reverse DNS returns the last form
+            for port in ports - {SSH_PORT}:
+                self._routes[host.lower(), port] = (self._host, port_of(container, port))
+
+    def _resource_name(self, part: str) -> str:
+        """Return a name that is unique to the run and uses only characters that Docker allows."""
         return f"raftstorm-{re.sub(r'[^a-zA-Z0-9_.-]', '-', self._name)}-{part}"
 
 
+def image_record(name: str | None, image: Mapping[str, Any]) -> dict[str, Any]:
+    """Summarise an inspected image for run.json. Only images from a registry have `digests`."""
+    return {"name": name, "id": image["Id"], "digests": image.get("RepoDigests") or []}
+
+
 def privileges(client: docker.DockerClient, *, mounting: bool) -> dict[str, Any]:
-    """The privileges of a node, as options of its container. `mounting`: it may also mount file systems in user
-    space."""
+    """Return the security options of a node's container. `mounting` also permits FUSE mounts."""
     security = ["no-new-privileges:true"]
-    with told("tell about itself"):
+    with told("report its configuration"):
         options = client.info().get("SecurityOptions") or ()
     if mounting and any("name=apparmor" in option for option in options):
         security.append("apparmor=unconfined")  # Docker's own profile forbids every mount
@@ -275,17 +285,8 @@ def privileges(client: docker.DockerClient, *, mounting: bool) -> dict[str, Any]
     }
 
 
-def _ended(client: docker.DockerClient, facts: dict[str, Any], name: str) -> str:
-    return f"The container of node {name} ended as soon as it was started: {_last_words(client, facts)}."
-
-
-def _last_words(client: docker.DockerClient, facts: dict[str, Any]) -> str:
+def _exited_error(client: docker.DockerClient, container: dict[str, Any], name: str) -> CannotRun:
+    output = "its log cannot be read"
     with suppress(docker.errors.DockerException):
-        said: bytes = client.api.logs(facts["Id"], tail=3)
-        return said.decode(errors="replace").strip() or "it said nothing"
-    return "its log cannot be read"
-
-
-async def _in_thread(work: Callable[..., T], *arguments: Any) -> T:
-    """Waits for the work to end even when cancelled, so that whatever it creates can be removed."""
-    return await to_the_end(asyncio.get_running_loop().run_in_executor(None, work, *arguments))
+        output = client.api.logs(container["Id"], tail=3).decode(errors="replace").strip() or "its log is empty"
+    return CannotRun(f"The container of node {name} exited immediately: {output}.")

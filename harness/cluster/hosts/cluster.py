@@ -12,12 +12,14 @@ import shlex
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
 
+from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.image.context import host_archive
 from raftstorm.harness.cluster.hosts import claim as claims
+from raftstorm.harness.cluster.hosts.bypass import FirewallBypassDetector
 from raftstorm.harness.cluster.hosts.chains import RunChains
 from raftstorm.harness.cluster.hosts.claim import MARK, Claim, new_claim, on, read_claim
 from raftstorm.harness.cluster.hosts.examine import QUEUES_TEST, USUALLY_GIVEN_OUT, base_of, check, look
@@ -26,9 +28,9 @@ from raftstorm.harness.cluster.hosts.lines import Lines
 from raftstorm.harness.cluster.together import all_of, to_the_end
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
-from raftstorm.harness.node import Node
+from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.node.layout import Layout, under
+from raftstorm.harness.node.layout import NO_PORTS, DeclaredPorts, Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.barrier import PacketFilter
 from raftstorm.harness.shell.network import ShellNetwork
@@ -64,7 +66,7 @@ class _Site:
         return f"Host {self.host.name} ({self.host.address})"
 
 
-class HostsCluster:
+class HostsCluster(Cluster):
     """A `Cluster`. `needs`: the capabilities that the run's faults use; `demands`: what a host must have -> a command
     that succeeds if it is there; `say` gets messages for the user. `keep`: it will outlive the run, so the next run
     must not remove it as a leftover. `clock_rates`: those of nodes whose clocks drift."""
@@ -79,7 +81,9 @@ class HostsCluster:
         say: Callable[[str], object] = lambda sentence: None,
         keep: bool = False,
         clock_rates: Mapping[str, float] | None = None,
+        ports: DeclaredPorts = NO_PORTS,
     ) -> None:
+        self._ports = ports
         self._name = name
         self._inventory = inventory
         self._needs = frozenset(needs)
@@ -115,7 +119,7 @@ class HostsCluster:
 
     def _network(self, world: World, system: System) -> ShellNetwork:
         barrier = PacketFilter(answers_pass=traits(system).sends_as_dialled, chains=self._chains())
-        return ShellNetwork(world, self._nodes, barrier)
+        return ShellNetwork(world, self._nodes, barrier, FirewallBypassDetector(self._nodes, self._spared()))
 
     def _queueing(self) -> Queueing:
         letters = _claim_of(self._sites[0]).chains.encode()
@@ -127,7 +131,18 @@ class HostsCluster:
         return RunChains(_claim_of(self._sites[0]).chains, spared=self._spared(), probes=self._probes)
 
     def _spared(self) -> list[int]:
-        return sorted({port for site in self._sites for port in (site.host.port, site.host.client_port)})
+        """Return the ports that firewall rules exempt: SSH, and client ports that nodes do not use themselves."""
+        clients = {port for node in self._nodes for port in self._ports.client_listeners(node.layout)}
+        peers = {port for node in self._nodes for port in self._ports.peer_listeners(node.layout)}
+        return sorted({site.host.port for site in self._sites} | (clients - peers))
+
+    def _routes(self, nodes: Sequence[Node]) -> dict[Address, Address]:
+        return {
+            (name.lower(), port): (node.host, node.port if port == node.layout.client_port else port)
+            for host, node in zip(self._inventory.hosts, nodes, strict=True)
+            for name in (host.address, host.name, host.peer_address, node.peer_address.rpartition(":")[0])
+            for port in self._ports.client_listeners(node.layout)
+        }
 
     def leave(self) -> None:
         """Servers keep running by themselves."""
@@ -164,16 +179,17 @@ class HostsCluster:
         self._sites = [_Site(host, self._lines.controls[host.name]) for host in self._inventory.hosts]
         await all_of([self._examine(site) for site in self._sites])
         if "packets" in self._needs:
-            self._probes = _probe_ports(self._sites)
+            self._probes = _probe_ports(self._sites, self._ports)
         # Always in the same order, so that if two runs want the same hosts, one of them gets all.
         for site in sorted(self._sites, key=lambda site: (site.host.address, site.host.port)):
             await to_the_end(self._claim(site))
         rates = self._clock_rates
-        nodes = [await _node(site, rates.get(site.host.name, 1.0)) for site in self._sites]
+        nodes = [await _node(site, rates.get(site.host.name, 1.0), self._ports) for site in self._sites]
         await to_the_end(all_of([_install(site, node) for site, node in zip(self._sites, nodes, strict=True)]))
         await all_of([_check_reached(site, node) for site, node in zip(self._sites, nodes, strict=True)])
         await all_of([_check_reaches(node, nodes) for node in nodes])
-        self._nodes = tuple(nodes)
+        routes = self._routes(nodes)
+        self._nodes = tuple(replace(node, routes=routes) for node in nodes)
         if "packets" in self._needs:
             await to_the_end(all_of([self._check_queues(site) for site in self._sites]))
 
@@ -210,15 +226,15 @@ class HostsCluster:
         site.control.marks = {MARK: mine.folder}
 
 
-def _probe_ports(sites: Sequence[_Site]) -> ProbePorts:
+def _probe_ports(sites: Sequence[_Site], declared: DeclaredPorts) -> ProbePorts:
     """The same for all hosts. Raises CannotRun."""
     used = {port for site in sites for port in (site.host.port, site.host.client_port, site.host.peer_port)}
-    ports = free_ports([site.given_out for site in sites], used)
+    ports = free_ports([site.given_out for site in sites], used.union(declared.client, declared.peer))
     if ports is None:
         ranges = ", ".join(f"{site.host.name} {site.given_out[0]} to {site.given_out[1]}" for site in sites)
         raise CannotRun(
-            f"Packets faults take {LEAST} ports that no host gives to outgoing connections, and these give out almost "
-            f"all ({ranges}): narrow net.ipv4.ip_local_port_range there, or name other kinds of fault with --nemesis."
+            f"Packet faults need {LEAST} ports outside every host's ephemeral range ({ranges}): "
+            "narrow net.ipv4.ip_local_port_range there, or choose other faults with --nemesis."
         )
     return ports
 
@@ -241,15 +257,15 @@ async def _remove(site: _Site) -> str | None:
     return None
 
 
-async def _node(site: _Site, clock_rate: float) -> Node:
-    host = site.host
+async def _node(site: _Site, clock_rate: float, ports: DeclaredPorts) -> Node:
+    host, layout = site.host, ports.assign(_layout(site, clock_rate))
     return Node(
         name=host.name,
         host=host.client_host,
         port=host.client_reached_port,
-        peer_address=f"{await _ipv4(host)}:{host.peer_port}",
+        peer_address=f"{await _ipv4(host)}:{layout.peer_port}",
         control=site.control,
-        layout=_layout(site, clock_rate),
+        layout=layout,
     )
 
 
@@ -268,7 +284,7 @@ async def _ipv4(host: Host) -> str:
 
 async def _install(site: _Site, node: Node) -> None:
     host, folder, layout = site.host, shlex.quote(_folder(site)), node.layout
-    taken = await on(site.control, "ports", str(layout.client_port), str(layout.peer_port))
+    taken = await on(site.control, "ports", *map(str, (layout.client_port, layout.peer_port, *layout.ports.values())))
     if taken:
         raise CannotRun(
             f"{site.words} already has a program that listens on port {taken[0]}: end it, or give another "

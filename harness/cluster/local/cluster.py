@@ -12,13 +12,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.demands import look_for, missing
 from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.cluster.local import folders, frail
 from raftstorm.harness.cluster.local.disks import LocalDisks
 from raftstorm.harness.cluster.local.line import RelayLine, start_relay
 from raftstorm.harness.cluster.local.marks import NODE, RUN
-from raftstorm.harness.cluster.local.network import RelayBarrier
+from raftstorm.harness.cluster.local.network import RelayBarrier, RelayBypassDetector
 from raftstorm.harness.cluster.local.packets import LocalPackets
 from raftstorm.harness.cluster.local.ports import HOST, Ports
 from raftstorm.harness.cluster.local.relay.commands import Begin, Patience, Seat
@@ -27,10 +28,10 @@ from raftstorm.harness.cluster.local.resets import LocalResets
 from raftstorm.harness.cluster.together import all_of
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.node import Node
+from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.node.layout import Layout, under
+from raftstorm.harness.node.layout import NO_PORTS, DeclaredPorts, Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.server import PID_FILE
@@ -44,7 +45,7 @@ _MEASURES: Final = "127.83.1"
 """Loopback has sixteen million addresses; servers dial from the first."""
 
 
-class LocalCluster:
+class LocalCluster(Cluster):
     """A `Cluster`. `demands`: what the system wants to find here -> a command that succeeds where it is. `keep`: it is
     to outlive the run, so the next run does not take it for a leftover. `frail_disks`: the nodes' data are on disks
     that can lose power and fail (frail.py). `clock_rates`: of nodes whose clocks drift."""
@@ -58,7 +59,9 @@ class LocalCluster:
         keep: bool = False,
         frail_disks: bool = False,
         clock_rates: Mapping[str, float] | None = None,
+        ports: DeclaredPorts = NO_PORTS,
     ) -> None:
+        self._declared = ports
         self._name = name
         self._node_names = tuple(node_names)
         self._demands = demands or {}
@@ -85,8 +88,11 @@ class LocalCluster:
         assert self._relay is not None, "the cluster has not been brought up"
         self._relay.order(Patience(traits(system).gives_up_s or LINUX_GIVES_UP_S))
         reached = capabilities(world, self._nodes, system, frail_disks=self._frail_disks)
+        layouts = [node.layout for node in self._nodes]
+        known = {port for layout in layouts for port in (layout.client_port, layout.peer_port, *layout.ports.values())}
+        detector = RelayBypassDetector(str(self._folder), known)
         return Capabilities(
-            network=ShellNetwork(world, self._nodes, RelayBarrier(self._relay, self._probe_addresses)),
+            network=ShellNetwork(world, self._nodes, RelayBarrier(self._relay, self._probe_addresses), detector),
             processes=reached.processes,
             clocks=reached.clocks,
             membership=reached.membership,
@@ -143,17 +149,30 @@ class LocalCluster:
         finally:
             self._relay, ports = await starting
         controls = await all_of([self._control(folder, name, layout) for name, layout in layouts.items()])
+        routes = self._routes(layouts, ports)
         self._nodes = tuple(
             Node(
                 name=name,
                 host=HOST,
                 port=layout.client_port,
-                peer_address=f"{HOST}:{ports[name]}",
+                peer_address=f"{HOST}:{ports[layout.peer_port]}",
                 control=control,
                 layout=layout,
+                routes=routes,
+                relay_ports=ports,
             )
             for (name, layout), control in zip(layouts.items(), controls, strict=True)
         )
+
+    def _routes(self, layouts: Mapping[str, Layout], relay_ports: Mapping[int, int]) -> dict[Address, Address]:
+        """Route clients straight to the servers, even if a server advertises a peer's relay port to them."""
+        return {
+            (host, advertised): (HOST, port)
+            for name, layout in layouts.items()
+            for port in self._declared.client_listeners(layout)
+            for host in (name, HOST, "localhost")
+            for advertised in (port, relay_ports.get(port, port))
+        }
 
     async def _control(self, folder: Path, name: str, layout: Layout) -> LocalControl:
         marks = {RUN: str(folder), NODE: name}
@@ -164,14 +183,14 @@ class LocalCluster:
 
     def _seat(self, name: str, layout: Layout) -> Seat:
         return Seat(
-            peer_port=layout.peer_port,
+            peer_ports=self._declared.peer_listeners(layout),
             pid_file=f"{layout.state}/{PID_FILE}",
             probe_address=self._probe_addresses[name],
             measuring_address=self._measuring_addresses[name],
         )
 
     def _layout(self, folder: Path, name: str, source: Path) -> Layout:
-        return under(
+        layout = under(
             str(folder / name),
             tools=str(source / "bin"),
             python=sys.executable,
@@ -181,6 +200,7 @@ class LocalCluster:
             peer_port=self._ports.take(),
             clock_rate=self._clock_rates.get(name, 1.0),
         )
+        return self._declared.assign(layout, self._ports.take)
 
 
 def check_processes() -> None:

@@ -91,7 +91,7 @@ class RelayLine:
         await asyncio.wait([self._listening])
 
 
-async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[RelayLine, dict[str, int]]:
+async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[RelayLine, dict[int, int]]:
     """The relay, and by node the port that it listens on. Raises CannotRun."""
     log = Path(begin.folder) / LOG
     with log.open("ab") as file:

@@ -45,6 +45,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     """Checks all reads against this mode's guarantee instead of their own."""
     cluster: str = "docker"
     """The backend: docker, local, ssh or sim. The command's default, auto, has been resolved by now."""
+    compose: str | None = None
+    """A compose file whose services are the servers under test."""
+    services: tuple[str, ...] = ()
+    """The compose services that are cluster nodes. They are inferred if empty; a plan always lists them."""
     inventory: str | None = None
     """Path of the host inventory for the ssh backend."""
     swarm: bool | None = None

@@ -9,8 +9,10 @@ from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, availabl
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.selection import ALL, resolve_faults
 from raftstorm.harness.session import lacking
+from raftstorm.harness.system import traits
 
 if TYPE_CHECKING:
+    from raftstorm.harness.cluster.docker.compose import Project
     from raftstorm.harness.cluster.hosts.inventory import Inventory
 
 
@@ -21,7 +23,9 @@ class Limitation(NamedTuple):
     reason: str
 
 
-def find_limitations(experiment: Experiment, inventory: Inventory | None = None) -> dict[str, Limitation]:
+def find_limitations(
+    experiment: Experiment, inventory: Inventory | None = None, project: Project | None = None
+) -> dict[str, Limitation]:
     """Returns the limitations of a run, keyed by the name of the unavailable capability."""
     unsupported_by_system = lacking(plugins.load("system", experiment.system))
     limitations = {
@@ -30,6 +34,9 @@ def find_limitations(experiment: Experiment, inventory: Inventory | None = None)
     if not_root := missing_root_reason(inventory):
         reason = f"packet filters require root, and {not_root}"
         limitations |= dict.fromkeys(("network", "packets"), Limitation("--cluster ssh", reason))
+    if project is not None:
+        unsupported = project.unsupported_capabilities(traits(plugins.load("system", experiment.system)).data_directory)
+        limitations |= {needs: Limitation("A run with --compose", reason) for needs, reason in unsupported.items()}
     if experiment.drifts:
         reason = "a drifting server's wall clock follows its monotonic clock and cannot be set separately"
         limitations["clocks"] = Limitation("A run with --drift", reason)

@@ -21,6 +21,7 @@ from raftstorm.checkers.wording import plainly
 from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.config.compose_options import load_project
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS, Experiment
 from raftstorm.harness.run.config.limitations import find_limitations
 from raftstorm.harness.run.config.plan import Plan, create_plan, node_names
@@ -39,11 +40,14 @@ from raftstorm.harness.toml_file import read_toml
 from raftstorm.harness.workload import owner
 
 if TYPE_CHECKING:
+    from raftstorm.harness.cluster.docker.compose import Project
     from raftstorm.harness.cluster.hosts.inventory import Inventory
 
 
 def load_file(path: str) -> dict[str, Any]:
     """The options in a TOML file. Raises BadInput, which names the file."""
+    if path.endswith((".yml", ".yaml")):
+        raise BadInput(f"{path} is not a TOML experiment: pass a compose file with --compose {path}.")
     file = read_toml("The experiment", path)
     options = {_known_option(name, path): value for name, value in file.content.items()}
     try:
@@ -83,8 +87,11 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
         experiment = msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
         raise BadInput(f"The experiment is invalid: {plainly(error)}.") from error
+    project = load_project(experiment, nodes_given="nodes" in options)
+    if project is not None:
+        experiment = msgspec.structs.replace(experiment, services=project.nodes, nodes=len(project.nodes))
     check(experiment, inventory)
-    return _resolve(experiment, None if inventory is None else inventory.first(experiment.nodes))
+    return _resolve(experiment, None if inventory is None else inventory.first(experiment.nodes), project)
 
 
 def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
@@ -95,7 +102,7 @@ def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def _normalize(name: str, value: Any) -> Any:
-    if name in ("workload", "nemesis", "fork", "checker") and isinstance(value, str):
+    if name in ("workload", "nemesis", "fork", "checker", "services") and isinstance(value, str):
         return [part.strip() for part in value.split(",") if part.strip()]
     if name == "concurrency" and isinstance(value, int) and not isinstance(value, bool):
         return str(value)
@@ -108,19 +115,19 @@ def _read_inventory(path: str) -> Inventory:
     return read_inventory(path)
 
 
-def _resolve(experiment: Experiment, inventory: Inventory | None) -> Plan:
+def _resolve(experiment: Experiment, inventory: Inventory | None, project: Project | None) -> Plan:
     """Builds the plan, replacing keywords such as "all" with workload and fault names."""
     workloads = resolve_workloads(experiment.workload, experiment.system)
     experiment = msgspec.structs.replace(experiment, workload=workloads)
     script = read_schedule(experiment, inventory)
-    limitations = find_limitations(experiment, inventory)
+    limitations = find_limitations(experiment, inventory, project)
     faults = resolve_faults(experiment.nemesis, experiment.cluster, limitations) if script is None else script.kinds
     check_faults(faults, experiment, limitations)
     swarm = experiment.swarm
     if swarm is None:
         swarm = experiment.cluster == "sim" and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, inventory)
-    return plan if experiment.server is None else replace(plan, server=read_program(experiment.server))
+    return replace(plan, project=project, server=None if experiment.server is None else read_program(experiment.server))
 
 
 def read_schedule(experiment: Experiment, inventory: Inventory | None = None) -> Script | None:

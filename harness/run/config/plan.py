@@ -21,6 +21,7 @@ from raftstorm.harness.workload import Workload
 from raftstorm.harness.world.streams import stream
 
 if TYPE_CHECKING:
+    from raftstorm.harness.cluster.docker.compose import Project
     from raftstorm.harness.cluster.hosts.inventory import Inventory
 
 
@@ -52,6 +53,8 @@ class Plan:
     """The commands that stand in for the user when a simulated run is replayed."""
     same_seed: bool = False
     """Whether all runs of a series use one seed, instead of consecutive ones."""
+    project: Project | None = None
+    """The resolved `--compose` file."""
 
     @property
     def node_names(self) -> list[str]:
@@ -81,5 +84,7 @@ def create_plan(experiment: Experiment, script: Script | None = None, inventory:
 
 
 def node_names(experiment: Experiment, inventory: Inventory | None = None) -> list[str]:
-    """Returns the inventory's host names, or n1, n2, ... without an inventory."""
+    """Returns the names of the compose services or SSH hosts, or else n1, n2, ..."""
+    if experiment.services:
+        return list(experiment.services)
     return [f"n{number}" for number in range(1, experiment.nodes + 1)] if inventory is None else list(inventory.names)

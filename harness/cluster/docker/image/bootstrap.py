@@ -43,8 +43,8 @@ def check_machine() -> None:
     if os.geteuid() != 0:
         raise CannotRun(
             "No registry answers, so the base image must be bootstrapped from Debian's packages, which needs root: run "
-            f"`DOCKER_HOST={find().url} raftstorm image build` once as root, or `docker pull debian:bookworm-slim` "
-            "on a machine that reaches a registry."
+            f"`DOCKER_HOST={find().url} raftstorm image build` once as root, or "
+            "`docker pull debian:bookworm-slim` on a machine that reaches a registry."
         )
     wanted = ("wget", "gpgv", "tar", "dpkg-deb") if _installed() else ("wget", "gpgv", "tar", "dpkg-deb", "apt-get")
     missing = [program for program in wanted if shutil.which(program) is None]

@@ -41,11 +41,12 @@ class Relay:
         """By fault."""
 
     async def listen(self) -> Done:
-        return Done(ports={node: await self._listen_for(node) for node in self._nodes})
+        targets = [(node, port) for node, config in self._nodes.items() for port in config.peer_ports]
+        return Done(ports={port: await self._listen_for(node, port) for node, port in targets})
 
-    async def _listen_for(self, node: str) -> int:
+    async def _listen_for(self, node: str, target_port: int) -> int:
         def arrival() -> Side:
-            return Side(lambda side: self._arrived(side, node))
+            return Side(lambda side: self._arrived(side, node, target_port))
 
         server = await asyncio.get_running_loop().create_server(arrival, HOST, 0, backlog=256)
         port: int = server.sockets[0].getsockname()[1]
@@ -107,7 +108,7 @@ class Relay:
             delayed_bytes=path.delayed_bytes,
         )
 
-    def _arrived(self, dialer: Side, target: str) -> None:
+    def _arrived(self, dialer: Side, target: str, port: int) -> None:
         address = dialer.address("peername")
         probing, measuring = self._probes.get(address[0]), self._measuring.get(address[0])
         source = probing or measuring or self._owners.of(address, dialer.address("sockname"))
@@ -119,7 +120,7 @@ class Relay:
             if measuring is not None:
                 connection.measure()
                 return
-            task = asyncio.ensure_future(self._dial(connection, target))
+            task = asyncio.ensure_future(self._dial(connection, port))
             self._dialling.add(task)
             task.add_done_callback(self._dialling.discard)
 
@@ -134,10 +135,10 @@ class Relay:
     def _forget(self, connection: Connection) -> None:
         self._connections.pop(connection, None)
 
-    async def _dial(self, connection: Connection, target: str) -> None:
+    async def _dial(self, connection: Connection, port: int) -> None:
         loop = asyncio.get_running_loop()
         try:
-            await loop.create_connection(lambda: connection.target, HOST, self._nodes[target].peer_port)
+            await loop.create_connection(lambda: connection.target, HOST, port)
         except OSError:
             outcome = REFUSED
         else:

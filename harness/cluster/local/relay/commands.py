@@ -12,7 +12,7 @@ class Seat(msgspec.Struct, kw_only=True):
     """One node. `peer_port`: where on 127.0.0.1 its server listens for its peers; `pid_file`: what says which process
     that is; `probe_address`, `measuring_address`: where its probes come from, and what it sends to measure links."""
 
-    peer_port: int
+    peer_ports: list[int]
     pid_file: str
     probe_address: str
     measuring_address: str
@@ -103,6 +103,6 @@ class Request(msgspec.Struct):
 class Done(msgspec.Struct):
     """Every answer. `ports`: to Begin; `paths`: to Look."""
 
-    ports: dict[str, int] = {}
+    ports: dict[int, int] = {}
     paths: list[PathState] = []
     number: int = 0

@@ -1,0 +1,277 @@
+"""Parses one service of a resolved compose file.
+
+Compose 1 prints many values in their short syntax and later versions print the long one, so both are accepted. Every
+key is either honoured, listed in `IGNORED_KEYS`, or rejected by name.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, Literal
+
+from raftstorm.harness.errors import BadInput
+
+Config = Mapping[str, Any]
+
+HEALTHY: Final = "service_healthy"
+COMPLETED: Final = "service_completed_successfully"
+IGNORED_KEYS: Final = frozenset(
+    {"annotations", "attach", "develop", "labels", "logging", "stop_grace_period", "stop_signal"}
+)
+"""Keys that cannot affect a test. Labels are dropped so that no proxy routes real traffic to a test container."""
+_CREATE_KEYS: Final = ("user", "working_dir", "tty", "stdin_open")
+_HOST_KEYS: Final = (
+    *("cap_add", "cap_drop", "security_opt", "group_add", "read_only", "init", "oom_score_adj", "pids_limit"),
+    *("shm_size", "mem_limit", "mem_reservation", "memswap_limit", "cpu_shares"),
+)
+_DNS_KEYS: Final = ("dns", "dns_search", "dns_opt")
+SUPPORTED_KEYS: Final = frozenset(
+    {
+        *("image", "build", "platform", "pull_policy", "command", "entrypoint", "environment", "healthcheck"),
+        *("volumes", "tmpfs", "configs", "secrets", "depends_on", "restart", "profiles", "deploy", "scale", "cpus"),
+        *("ports", "expose", "networks", "network_mode", "links", "hostname", "domainname", "container_name"),
+        *("extra_hosts", "sysctls", "ulimits", *_CREATE_KEYS, *_HOST_KEYS, *_DNS_KEYS),
+    }
+)
+_UNIT_NS: Final = {"ns": 1, "us": 1e3, "µs": 1e3, "ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}
+
+
+@dataclass(frozen=True)
+class Volume:
+    """A mount. `source` is a volume name (empty if anonymous), a host path, or the text of an inline file."""
+
+    kind: Literal["volume", "bind", "inline"]
+    source: str
+    target: str
+    read_only: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class Service:
+    name: str
+    image: str | None
+    build: Config | None
+    platform: str | None
+    pull_policy: str
+    entrypoint: list[str] | None
+    command: list[str] | None
+    environment: Mapping[str, str] = field(repr=False)
+    volumes: tuple[Volume, ...] = field(repr=False)
+    ports: tuple[int, ...]
+    """The TCP container ports from `ports` and `expose`, in that order."""
+    published: Mapping[int, int]
+    """Host port to container port, as written in the file. A run never binds these host ports."""
+    hostname: str
+    aliases: tuple[str, ...]
+    """All DNS names of the service."""
+    network_of: str | None
+    """The service whose network namespace this one shares."""
+    depends_on: Mapping[str, str]
+    """The condition to wait for, by service."""
+    healthcheck: Config
+    """The settings that override the image's health check, in the format of the Docker API."""
+    restarts: bool
+    create_options: Config
+    """Further arguments for docker-py's `create_container`."""
+    host_options: Config
+    """Arguments for docker-py's `create_host_config`."""
+    network_options: Config
+    """The host options that belong on the container that owns the network namespace."""
+
+
+def parse_service(name: str, project: Config) -> Service:
+    """Parse a service. Raises BadInput with a clause that names the offending key."""
+    config = project["services"][name]
+    _check_supported(config, project)
+    ports = list(_ports(config))
+    network_of = config.get("network_mode", "").partition("service:")[2] or None
+    hostname = config.get("hostname", name)
+    restart_policy = (config.get("deploy") or {}).get("restart_policy", {"condition": "none"})
+    return Service(
+        name=name,
+        image=config.get("image"),
+        build=config.get("build"),
+        platform=config.get("platform"),
+        pull_policy=config.get("pull_policy", "missing"),
+        entrypoint=_arguments(config, "entrypoint"),
+        command=_arguments(config, "command"),
+        environment={key: str(value) for key, value in config.get("environment", {}).items() if value is not None},
+        volumes=(*_volumes(config), *_files(config, project)),
+        ports=tuple(dict.fromkeys(target for _, target in ports)),
+        published={published: target for published, target in ports if published},
+        hostname=hostname,
+        aliases=tuple(dict.fromkeys([name, hostname, *_aliases(name, project)])),
+        network_of=network_of,
+        depends_on=_dependencies(config, project, network_of),
+        healthcheck=_healthcheck(config.get("healthcheck") or {}),
+        restarts=config.get("restart", "no") != "no" or restart_policy.get("condition") != "none",
+        create_options={key: config[key] for key in _CREATE_KEYS if key in config},
+        host_options=_host_options(config),
+        network_options=_network_options(config),
+    )
+
+
+def _check_keys(config: Config | None, known: Collection[str], prefix: str = "", advice: str = "") -> None:
+    used = [key for key, value in (config or {}).items() if value and not key.startswith("x-")]
+    if unknown := [f"'{prefix}{key}'" for key in used if key not in known]:
+        raise BadInput(f"{', '.join(unknown)} {'is' if len(unknown) == 1 else 'are'} not supported{advice}")
+
+
+def _check_supported(config: Config, project: Config) -> None:
+    _check_keys(config, SUPPORTED_KEYS | IGNORED_KEYS)
+    deploy = config.get("deploy") or {}
+    _check_keys(deploy, ("replicas", "resources", "restart_policy", "labels", "mode"), "deploy.")
+    for section, values in deploy.get("resources", {}).items():
+        _check_keys(values, ("cpus", "memory", "pids"), f"deploy.resources.{section}.")
+    for key, count in (("scale", config.get("scale", 1)), ("deploy.replicas", deploy.get("replicas", 1))):
+        if count != 1:
+            raise BadInput(f"'{key}: {count}' is not supported; write one service for each node")
+    mode = config.get("network_mode", "bridge")
+    if mode != "bridge" and not mode.startswith("service:"):
+        raise BadInput(f"'network_mode: {mode}' is not supported, because each run needs a private network")
+    for network, settings in (config.get("networks") or {}).items():
+        _check_keys(settings, ("aliases", "priority"), f"networks.{network}.", "; refer to services by name")
+        if (project.get("networks", {}).get(network) or {}).get("external"):
+            raise BadInput(f"the 'external' network {network} is not supported, because a run must stay isolated")
+    if "host-gateway" in str(config.get("extra_hosts")):
+        raise BadInput("'extra_hosts' with host-gateway is not supported, because such traffic bypasses partitions")
+
+
+def _arguments(config: Config, key: str) -> list[str] | None:
+    value = config.get(key)
+    if not isinstance(value, str):
+        return None if value is None else [str(item) for item in value]
+    try:
+        return shlex.split(value)
+    except ValueError as error:
+        raise BadInput(f"'{key}' cannot be split into arguments ({error})") from error
+
+
+def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
+    """Yield the host port, if fixed, and the container port of each TCP port."""
+    for entry in [*config.get("ports", ()), *config.get("expose", ())]:
+        if isinstance(entry, dict):
+            published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
+        else:
+            mapping, _, protocol = str(entry).partition("/")
+            *_, published, target = f":{mapping}".split(":")
+        if (protocol or "tcp") == "tcp":
+            first, _, last = str(target).partition("-")
+            for port in range(int(first), int(last or first) + 1):
+                yield int(str(published)) if str(published).isdecimal() else None, port
+
+
+def _volumes(config: Config) -> Iterator[Volume]:
+    for entry in config.get("volumes", ()):
+        if isinstance(entry, str):
+            source, target, *mode = entry.split(":") if ":" in entry else ("", entry)
+            is_bind, read_only = source.startswith("/"), "ro" in ",".join(mode).split(",")
+        elif entry["type"] in ("bind", "volume"):
+            _check_keys(entry.get("volume"), (), "volumes.volume.")
+            source, target = entry.get("source", ""), entry["target"]
+            is_bind, read_only = entry["type"] == "bind", bool(entry.get("read_only"))
+        elif entry["type"] == "tmpfs":
+            continue
+        else:
+            raise BadInput(f"'volumes' of type {entry['type']} are not supported")
+        if is_bind and os.path.exists(source) and not (os.path.isfile(source) or os.path.isdir(source)):
+            raise BadInput(f"'volumes' mounts the socket or device {source}, which a run cannot isolate")
+        source = os.path.realpath(source) if is_bind else source
+        yield Volume("bind" if is_bind else "volume", source, os.path.normpath(target), read_only)
+
+
+def _files(config: Config, project: Config) -> Iterator[Volume]:
+    """Yield configs and secrets as read-only files."""
+    for key, directory in (("configs", "/"), ("secrets", "/run/secrets")):
+        for entry in config.get(key, ()):
+            use = {"source": entry} if isinstance(entry, str) else entry
+            _check_keys(use, ("source", "target"), f"{key}.")
+            definition = project.get(key, {}).get(use["source"]) or {}
+            target = os.path.join(directory, use.get("target") or use["source"])
+            content = definition.get("content", os.environ.get(definition.get("environment", "")))
+            if os.path.exists(definition.get("file", "")):
+                yield Volume("bind", os.path.realpath(definition["file"]), target, read_only=True)
+            elif content is not None:
+                yield Volume("inline", content, target, read_only=True)
+            else:
+                raise BadInput(f"'{key}.{use['source']}' needs an existing 'file', 'content' or 'environment' variable")
+
+
+def _aliases(name: str, project: Config) -> Iterator[str]:
+    config = project["services"][name]
+    if "container_name" in config:
+        yield config["container_name"]
+    if "domainname" in config:
+        yield f"{config.get('hostname', name)}.{config['domainname']}"
+    for settings in (config.get("networks") or {}).values():
+        yield from (settings or {}).get("aliases", ())
+    for other in project["services"].values():
+        yield from (link.partition(":")[2] for link in other.get("links", ()) if link.startswith(f"{name}:"))
+
+
+def _dependencies(config: Config, project: Config, network_of: str | None) -> dict[str, str]:
+    implied = [network_of, *(link.partition(":")[0] for link in config.get("links", ()))]
+    declared = config.get("depends_on", {})
+    settings: dict[str, Config] = {name: {} for name in [*implied, *declared] if name}
+    settings |= declared if isinstance(declared, dict) else {}
+    for name, setting in settings.items():
+        if name not in project["services"] and setting.get("required", True):
+            raise BadInput(f"'depends_on' names {name}, which is not an enabled service")
+    return {
+        name: setting.get("condition", "service_started")
+        for name, setting in settings.items()
+        if name in project["services"]
+    }
+
+
+def _healthcheck(config: Config) -> dict[str, Any]:
+    test = ["NONE"] if config.get("disable") else config.get("test")
+    check = {"Test": ["CMD-SHELL", test] if isinstance(test, str) else test, "Retries": config.get("retries")}
+    for key, api_key in (("interval", "Interval"), ("timeout", "Timeout"), ("start_period", "StartPeriod")):
+        parts = re.findall(r"([\d.]+)([nuµm]?s|m|h)", str(config.get(key, "")))
+        check[api_key] = int(sum(float(number) * _UNIT_NS[unit] for number, unit in parts))
+    return {key: value for key, value in check.items() if value}
+
+
+def _host_options(config: Config) -> dict[str, Any]:
+    resources = (config.get("deploy") or {}).get("resources", {})
+    limits = resources.get("limits", {})
+    options = {
+        "mem_limit": limits.get("memory"),
+        "mem_reservation": resources.get("reservations", {}).get("memory"),
+        "pids_limit": limits.get("pids"),
+        "nano_cpus": int(float(config.get("cpus") or limits.get("cpus") or 0) * 1e9),
+        "sysctls": {key: value for key, value in config.get("sysctls", {}).items() if not key.startswith("net.")},
+        "ulimits": [
+            {"name": name, **(limit if isinstance(limit, dict) else {"soft": limit, "hard": limit})}
+            for name, limit in config.get("ulimits", {}).items()
+        ],
+        "tmpfs": [*_as_list(config.get("tmpfs")), *_tmpfs_volumes(config)],
+        **{key: config[key] for key in _HOST_KEYS if key in config},
+    }
+    return {key: value for key, value in options.items() if value}
+
+
+def _tmpfs_volumes(config: Config) -> Iterator[str]:
+    for entry in config.get("volumes", ()):
+        if isinstance(entry, dict) and entry["type"] == "tmpfs":
+            settings = entry.get("tmpfs", {})
+            yield f"{entry['target']}:size={settings.get('size', '50%')},mode={settings.get('mode', 0o1777):o}"
+
+
+def _network_options(config: Config) -> dict[str, Any]:
+    hosts = config.get("extra_hosts", {})
+    options = {
+        "extra_hosts": hosts if isinstance(hosts, dict) else [entry.replace("=", ":", 1) for entry in hosts],
+        "sysctls": {key: value for key, value in config.get("sysctls", {}).items() if key.startswith("net.")},
+        **{key: _as_list(config.get(key)) for key in _DNS_KEYS},
+    }
+    return {key: value for key, value in options.items() if value}
+
+
+def _as_list(value: str | list[str] | None) -> list[str]:
+    return [value] if isinstance(value, str) else value or []
