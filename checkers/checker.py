@@ -67,6 +67,8 @@ class Recording:
     """Node name -> its server's log."""
     asked_faults: Sequence[str] = ()
     """Kinds of fault that the experiment asked for."""
+    statuses: Sequence[Mapping[str, Any]] = ()
+    """The status polls from status.jsonl. They are used for measurements and never affect a verdict."""
 
 
 class Checker(Protocol):

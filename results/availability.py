@@ -50,6 +50,16 @@ def median_and_worst(times: Any) -> str:
     return f"{time_text(known.get('p50'))}, {time_text(known.get('max'))}"
 
 
+def failover_text(details: Mapping[str, Any]) -> str:
+    """Summarize failover times, as in "median 439 ms, max 1.05 s (3 failovers)". Empty if none was measured."""
+    summary = mapping(details.get("failover_ms"))
+    median, worst, count = time_text(summary.get("p50")), time_text(summary.get("max")), plain(summary.get("count"), 20)
+    parts = [median if count == "1" else f"median {median}, max {worst} ({count} failovers)"] if summary else []
+    if unfinished := sum(row.get("failover_ms") is None for row in mappings(details.get("failovers"))):
+        parts.append(f"{unfinished} did not complete")
+    return ", ".join(parts)
+
+
 def by_fault(details: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """The times after each lifted fault, by the fault's id, and the other faults in force at the time."""
     return {

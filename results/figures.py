@@ -1,7 +1,9 @@
-"""The figures by which runs are compared: how much was served, how quickly, and how soon again after faults.
+"""The performance metrics by which runs are compared.
 
-Their names: "throughput" (answers a second), "p50 ms" and "p99 ms" (latency; of several kinds of operation the mean,
-each by its share), and for each kind of fault that was lifted "first write after KIND" (s, the median).
+throughput              successful operations per second
+p50 ms, p99 ms          latency quantiles, averaged over the kinds of operation by their counts
+failover                median seconds from the loss of the leader to the first successful write
+first write after KIND  recovery time: median seconds from the end of such a fault to the first successful write
 """
 
 from __future__ import annotations
@@ -13,17 +15,17 @@ from raftstorm.results.availability import availability
 from raftstorm.results.report.values import mapping, mappings, number, plain
 
 THROUGHPUT: Final = "throughput"
-"""The only figure that is better the higher it is."""
+"""The only metric for which higher is better."""
 RECOVERY: Final = "first write after "
 FAILOVER: Final = "failover"
-_CLIENTS_WORK: Final = ("main", "healing", "final reads")
-"""The phases in which they do."""
+_CLIENT_PHASES: Final = ("main", "healing", "final reads")
 
 
 def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
-    """Of the object of verdict.json; without those that it says nothing of."""
+    """Extract the available metrics from the content of a verdict.json."""
     found = {
         THROUGHPUT: _throughput(verdict),
+        FAILOVER: _seconds(mapping(availability(verdict).get("failover_ms")).get("p50")),
         **{f"{quantile} ms": _latency(verdict, quantile) for quantile in ("p50", "p99")},
         **{
             f"{RECOVERY}{plain(row.get('kind'), 40)}": _seconds(mapping(row.get("first_write_ms")).get("p50"))
@@ -42,7 +44,7 @@ def figure_label(name: str) -> str:
 
 def _throughput(verdict: Mapping[str, Any]) -> float | None:
     answered = number(mapping(verdict.get("operations")).get("ok"))
-    phases = [phase for phase in mappings(verdict.get("phases")) if phase.get("name") in _CLIENTS_WORK]
+    phases = [phase for phase in mappings(verdict.get("phases")) if phase.get("name") in _CLIENT_PHASES]
     spans = [((number(phase.get("end")) or 0) - (number(phase.get("begin")) or 0)) / 1e9 for phase in phases]
     seconds = sum(span for span in spans if span > 0)
     return None if answered is None or not seconds else answered / seconds

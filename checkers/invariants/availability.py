@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.failover import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.recovery import Recovery, by_kind
 from raftstorm.checkers.invariants.served import NS, done_ns, served_row, width_s
@@ -44,6 +45,7 @@ class Availability:
         nodes = [served_row(node, own, width, end_ns) for node, own in sorted(_by_node(operations).items())]
         recovery = Recovery(operations, recording.history.nemesis)
         recovered = recovery.rows()
+        failovers = measure_failovers(operations, recovery.windows, recording.statuses)
         findings = Findings()
         self._hold_to_limits(findings, rows)
         if self.longest_recovery_s is not None:
@@ -60,6 +62,8 @@ class Availability:
             normal_per_s=recovery.normal,
             recovery=recovered,
             recovery_by_kind=by_kind(recovered),
+            failovers=failovers,
+            failover_ms=summarize_failovers(failovers),
         )
 
     def _promise(self) -> str:

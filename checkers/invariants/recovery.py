@@ -11,8 +11,8 @@ between the end and the first answers (including the one to a write); such times
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import numpy as np
@@ -34,6 +34,9 @@ class Window:
     kind: str
     begin_ns: int
     end: Event | None = None
+    confirmed_ns: int | None = None
+    """When the fault was confirmed to be in effect; None if that remained uncertain."""
+    details: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def end_ns(self) -> int:
@@ -59,7 +62,10 @@ def _place(event: Event, fault: str, begun: dict[str, int], found: dict[str, Win
         if action == "begin":
             begun[fault] = event.time
     elif action == "begin" and event.type is not EventType.FAIL:
-        found[fault] = Window(fault, event.f, begun.get(fault, event.time))
+        confirmed_ns = event.time if event.type is EventType.OK else None
+        found[fault] = Window(
+            fault, event.f, begun.get(fault, event.time), confirmed_ns=confirmed_ns, details=event.value
+        )
     elif action == "end" and event.type is EventType.OK and fault in found:
         found[fault].end = event
 

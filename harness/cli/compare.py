@@ -47,7 +47,7 @@ def compare(one: str, other: str, results: Path, as_json: bool, debug: bool) -> 
 def _table(part: Part, names: Sequence[str], columns: int) -> str:
     shown = part.rows[:MOST_ROWS]
     cells = [[row.what, row.one, row.other, _change(row)] for row in shown]
-    head = [part.title, *names, "change"]
+    head = [part.heading, *names, "change"]
     if not any(change for *_, change in cells):
         head, cells = head[:-1], [others for *others, _ in cells]
     wrapped = [_wrapped(row, _widths([head, *cells], columns)) for row in cells]

@@ -71,7 +71,7 @@ def explore(
 
     Failing runs are stored in results/explore/NAME/runs. Use --resume to continue an interrupted search.
 
-    Exit codes: 0 no failure, 1 a failure was found, 2 inconclusive (most runs were unknown, or a harness error
+    Exit codes: 0 no failure, 1 a failure was found, 2 inconclusive (nearly all runs were unknown, or a harness error
     occurred), 3 could not run, 130 interrupted before anything failed.
     """
     require_positive(minutes=minutes, runs=runs, jobs=jobs)
@@ -181,6 +181,8 @@ class Session:
         conclusive = plural(totals.runs - totals.unknown, "conclusive run")
         if self.verdict is Verdict.VALID:
             yield f"VALID: no failures in {conclusive}"
+            if totals.unknown:
+                yield totals.describe_unknown()
         elif self.verdict is Verdict.UNKNOWN:
             yield f"UNKNOWN: {totals.inconclusive_reason}"
             if totals.reasons and not self.experiment.swarm and (workloads := len(self.experiment.workload)) > 1:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -11,13 +10,13 @@ import click
 from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict, merge
+from raftstorm.harness.batch.series import run_series
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.run.config.loading import load_file
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.progress import Progress, display
 
 
 @click.command()
@@ -129,41 +128,23 @@ def run(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> Non
 
 
 def _runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], bool]:
-    """One after another. A run that was interrupted is the last. And whether the last was given up at once, so that
-    only those before it are there."""
-    outcomes: list[dict[str, Any]] = []
-    interrupted = False
-    while len(outcomes) < plan.experiment.runs and not interrupted:
-        try:
-            verdict, interrupted = _one_run(plan, len(outcomes), as_json)
-        except KeyboardInterrupt:
-            if not outcomes:
-                raise
-            return outcomes, True
-        except BaseException:
-            if outcomes:  # what was judged before is not lost in the sentence that follows
-                echo(_campaign_table(outcomes, plan.experiment.runs), err=as_json)
+    """Execute the runs and print their summaries. Returns the verdicts, and whether the user aborted a later run."""
+    verdicts: list[dict[str, Any]] = []
+    try:
+        for folder, verdict in run_series(plan):
+            from raftstorm.results.summary import summary  # imported late, so that it does not delay the first run
+
+            echo(summary(verdict, folder.report_path), err=as_json)
+            verdicts.append(verdict)
+    except KeyboardInterrupt:
+        if not verdicts:
             raise
-        outcomes.append(verdict)
-    return outcomes, False
-
-
-def _one_run(plan: Plan, number: int, as_json: bool) -> tuple[dict[str, Any], bool]:
-    """The verdict, and whether somebody interrupted the run."""
-    plan, folder = dispatch.create_run(plan, number)
-    began = time.monotonic()
-    progress = Progress(now_s=lambda: time.monotonic() - began)
-    with display(progress) as shown:
-        shown.say(f"run {folder.name}, seed {plan.experiment.seed}, in {folder.path}")
-        try:
-            verdict, interrupted = dispatch.execute(plan, folder, progress, shown)
-        except BaseException:
-            folder.discard_if_empty()
-            raise
-    from raftstorm.results.summary import summary  # like the checkers: nothing has to wait for it
-
-    echo(summary(verdict, folder.report_path), err=as_json)
-    return verdict, interrupted
+        return verdicts, True
+    except BaseException:
+        if verdicts:  # show the earlier results before the error message
+            echo(_campaign_table(verdicts, plan.experiment.runs), err=as_json)
+        raise
+    return verdicts, False
 
 
 def _campaign(outcomes: Sequence[dict[str, Any]], asked: int) -> dict[str, Any]:

@@ -26,7 +26,8 @@ def judge_simulated(simulated: Simulated, history: History) -> list[Result]:
     """Applies the same checkers as `check_run` does to a run directory."""
     experiment = simulated.experiment
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
-    recording = Recording(history, traces_of(simulated), logs, experiment.nemesis)
+    statuses = [msgspec.json.decode(line) for line in simulated.statuses]
+    recording = Recording(history, traces_of(simulated), logs, experiment.nemesis, statuses=statuses)
     simulation = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
     results = run_checkers(experiment, recording, simulation, CHECKER_LIMIT_S, 1)
     return results if simulated.states is None else [*results, compare_states(simulated.states)]

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import count, islice
+from typing import Final
 
 import msgspec
 
@@ -17,6 +18,9 @@ from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome, Trial, TrialRunner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.nightly.journal_entry import is_conclusive, plural
+
+MIN_CONCLUSIVE_SHARE: Final = 0.1
+"""Unknown runs are routine in a search, where a randomly chosen fault often finds no target."""
 
 
 @dataclass(kw_only=True)
@@ -59,12 +63,13 @@ class SearchTotals:
         if self.errors:
             message = (self.errors[0].error or "").strip().rpartition("\n")[2]
             return f"{plural(len(self.errors), 'run')} hit a harness error (seed {self.errors[0].seed}: {message})"
-        if is_conclusive(self.runs - self.unknown, self.runs):
+        if is_conclusive(self.runs - self.unknown, self.runs, MIN_CONCLUSIVE_SHARE):
             return None
-        if not self.runs:
-            return "no run was completed"
+        return self.describe_unknown() if self.runs else "no run was completed"
+
+    def describe_unknown(self) -> str:
         example = f" ({max(self.reasons.values(), key=len)[0]})" if self.reasons else ""
-        return f"{self.unknown} of {plural(self.runs, 'run')} could not be checked{example}"
+        return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{example}"
 
 
 class Explorer:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final, NamedTuple
 
@@ -17,7 +17,6 @@ import msgspec
 from raftstorm.harness.batch.runner import IS_CANCELLED
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_result import RunResult, build_failure_entry, error_entry, verdict_entry
-from raftstorm.harness.node.bundle import python_files
 from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
@@ -29,6 +28,11 @@ TIMEOUT_MARGIN_S: Final = 900.0
 """Added to twice the main phase, for building the node image and for checking."""
 SHUTDOWN_TIMEOUT_S: Final = 60.0
 VERDICT_EXIT_CODES: Final = (0, 1, 2)
+STARTUP_CRASH: Final = re.compile(
+    r'.*/node_image/(?P<file>[^"]+)", (?P<line>line \d+).* '
+    r"(?P<error>(Syntax|Indentation|Tab|Import|ModuleNotFound|Name|Attribute|Type|Value|Key|Assertion|Runtime)Error.*)"
+)
+"""Matches the traceback of a node that a programming error kept from starting. OSErrors are harness errors."""
 
 
 class ChildResult(NamedTuple):
@@ -90,8 +94,10 @@ def _abort(process: subprocess.Popen[bytes]) -> None:
 
 def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
     if child.exit_code not in VERDICT_EXIT_CODES:
-        if run.experiment.node_source and (syntax_error := _find_syntax_error(Path(run.experiment.node_source))):
-            return build_failure_entry(run, syntax_error)
+        if run.experiment.node_source and (crash := STARTUP_CRASH.search(child.last_error)):
+            return build_failure_entry(
+                run, f"The node does not start: {crash['file']}, {crash['line']}: {crash['error']}"
+            )
         return error_entry(run, child.last_error or f"exited with code {child.exit_code} and no message")
     try:
         verdict = msgspec.json.decode(child.last_output, type=dict[str, Any])
@@ -101,15 +107,6 @@ def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
         return error_entry(run, f"the verdict cannot be read: {error}")
     entry = verdict_entry(run, verdict, lag_ms=child.lag_ms, error=plain(metadata.get("trouble") or "", 600))
     return msgspec.structs.replace(entry, tested=msgspec.structs.replace(run.tested, version=version))
-
-
-def _find_syntax_error(source: Path) -> str | None:
-    for path, content in python_files(source).items():
-        try:
-            compile(content, path, "exec", dont_inherit=True)
-        except SyntaxError as error:
-            return f"The node source does not compile: {path}, line {error.lineno}: {error.msg}."
-    return None
 
 
 def _last_line(file: IO[bytes]) -> str:

@@ -94,6 +94,10 @@ def configurations(
     kept behind a snapshot depends on the number of entries between two snapshots. Usually it is short, so that
     returning nodes get a snapshot; with a theme, always."""
     election_timeout_s = (theme and theme.election_timeout_s) or rng.choice(ELECTION_TIMEOUTS_S)
+    # Timeouts are relative to the node's own default, so that a commit that changes it shows up in simulations.
+    election_timeout_s *= NodeConfig(node=names[0], peers=frozenset(names)).election_timeout_s / max(
+        ELECTION_TIMEOUTS_S
+    )
     every = 4 if theme else rng.choice((4, 4, 20, 60, 10_000))
     shared = NodeConfig(
         node=names[0],

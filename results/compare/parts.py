@@ -25,6 +25,11 @@ class Part(msgspec.Struct, frozen=True):
     title: str
     rows: tuple[Row, ...]
 
+    @property
+    def heading(self) -> str:
+        """The title for display. `title` itself is part of the JSON output and cannot change."""
+        return "recovery time after" if self.title == "first write after" else self.title
+
 
 def compare(one: Side, other: Side) -> list[Part]:
     """Parts without rows are left out."""
@@ -35,6 +40,7 @@ def compare(one: Side, other: Side) -> list[Part]:
         Part("versions", tuple(_versions(sides))),
         Part("served", tuple(_served(sides))),
         Part("latency", tuple(_latencies(sides))),
+        Part("failover time", tuple(_failover(sides))),
         Part("first write after", tuple(_recovery(sides))),
         Part("fault by fault", tuple(_faults(sides))),
     ]
@@ -104,6 +110,14 @@ def _latencies(sides: Sides) -> Iterable[Row]:
     for name in _names(rows):
         for quantile in ("p50", "p99"):
             yield figure(f"{name}, {quantile}", _values(rows, name, f"{quantile}_ms"), "ms")
+
+
+def _failover(sides: Sides) -> Iterable[Row]:
+    summaries = _both(sides, lambda side: mapping(availability(side.verdict).get("failover_ms")))
+    for label, key in (("median", "p50"), ("max", "max")) if any(summaries) else ():
+        yield figure(
+            f"leader lost to first write, {label}", (number(summaries[0].get(key)), number(summaries[1].get(key))), "ms"
+        )
 
 
 def _recovery(sides: Sides) -> Iterable[Row]:

@@ -105,9 +105,9 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     """The number of seeds that a commit must pass to count as good."""
 
 
-def is_conclusive(conclusive_runs: int, total_runs: int) -> bool:
-    """Return True if a batch checked enough to pass: at least one run, and at least half, reached a verdict."""
-    return conclusive_runs > 0 and 2 * conclusive_runs >= total_runs
+def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5) -> bool:
+    """Return True if enough runs of a batch, and at least one, reached a verdict for the batch to pass."""
+    return conclusive_runs > 0 and conclusive_runs >= min_share * total_runs
 
 
 def plural(count: int, noun: str) -> str:

@@ -1,4 +1,4 @@
-"""What is the same failure, and what is another one."""
+"""Failure signatures."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ def vote(node: str, term: int, *, rule: str | None = "votes-are-kept") -> dict[s
 
 
 @pytest.mark.parametrize("rule", ["votes-are-kept", None])
-def test_node_term_and_time_make_no_difference(rule: str | None) -> None:
+def test_signature_ignores_node_term_and_time(rule: str | None) -> None:
     one, other = (failure("raft", "simulation", vote(*who, rule=rule)) for who in (("n1", 3), ("n5", 12)))
     assert one == other
     assert one.rule == (rule or "election safety"), "version 0.1.0 has named none"
 
 
-def test_another_rule_is_another_failure() -> None:
+def test_different_invariants_differ() -> None:
     assert failure("raft", "simulation", vote("n1", 3)) != failure("raft", "simulation", vote("n1", 3, rule="other"))
 
 
-def test_those_of_a_run_are_told_once_each_with_their_first_words() -> None:
+def test_each_symptom_is_listed_once() -> None:
     stale = {"checker": "register: linearizable", "kind": "stale-read", "text": "first", "key": "r1"}
     verdict = {"anomalies": [stale, {**stale, "text": "second", "key": "r2"}, vote("n1", 3), "damaged"]}
     assert list(failures({"options": {"system": "etcd"}}, verdict)) == [
@@ -36,7 +36,7 @@ def test_those_of_a_run_are_told_once_each_with_their_first_words() -> None:
     assert str(Failure("etcd", "register", "linearizable", "stale-read")) == "stale-read, register"
 
 
-def test_the_anomaly_that_shows_a_cause_best_comes_first() -> None:
+def test_clearest_anomaly_comes_first() -> None:
     stale = {"checker": "register: linearizable", "kind": "stale-read"}
     anomalies = [{**stale, "text": text, "key": text} for text in ("early", "clear", "other")]
     cause = {"rule": "reads-are-confirmed", "text": "n5 still answered", "claims": [], "anomalies": [1, 0]}

@@ -61,7 +61,7 @@ def check_run(
     run = folder.run() if run is None else run
     metadata, experiment = parse_metadata(run), with_checkers(stored_experiment(run), checkers)
     history, damage = _history(folder, metadata)
-    recording = Recording(history, folder.traces(), folder.logs(), experiment.nemesis)
+    recording = Recording(history, folder.traces(), folder.logs(), experiment.nemesis, statuses=folder.statuses())
     simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
     limit_s = experiment.judge_time_limit if time_limit_s is None else time_limit_s
     results = run_checkers(experiment, recording, simulation, limit_s, jobs)

@@ -1,4 +1,4 @@
-"""No batch command reports a pass when its runs could not be checked."""
+"""No batch command reports a pass when its runs could not be fully checked."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ FLAGS = [word for name, value in OPTIONS.items() for word in (f"--{name}", str(v
 def test_explore(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("explore", *FLAGS, "--runs", "4", "--jobs", "1", "--json") == 2
     out, err = capsys.readouterr()
-    assert "UNKNOWN: 4 of 4 runs could not be checked (" in err
+    assert "UNKNOWN: 4 of 4 runs could not be fully checked (" in err
     assert json.loads(out)["verdict"] == "unknown"
 
 
@@ -35,7 +35,7 @@ def test_hunt(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("bugs", "hunt", "never-sync", *FLAGS, "--runs-per-bug", "2", "--jobs", "1", "--json") == 2
     bug, control = json.loads(capsys.readouterr().out)["bugs"]
     assert bug["found"]
-    assert control["inconclusive"].startswith("2 of 2 runs could not be checked")
+    assert control["inconclusive"].startswith("2 of 2 runs could not be fully checked")
 
 
 def test_series_shrink_and_pinpoint(capsys: pytest.CaptureFixture[str]) -> None:

@@ -79,7 +79,7 @@ def test_search_with_forks_resumes_with_the_next_seed(capsys: pytest.CaptureFixt
     """Of its twelve runs nine had seeds of their own, 1 to 9; the others were variations."""
     shutil.copytree(LEARNED, "learned")
     before = [*open_search(Path("learned")).journal.read()]
-    assert explore("--resume", "learned", "--runs", "2", "--jobs", "1", "--json") == 2, "most stored runs are unknown"
+    assert explore("--resume", "learned", "--runs", "2", "--jobs", "1", "--json") in (0, 1)
     assert read_json(capsys)["runs"] == 14
     now = [*open_search(Path("learned")).journal.read()]
     assert now[:12] == before

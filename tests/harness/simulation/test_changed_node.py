@@ -76,7 +76,7 @@ def test_what_a_search_finds_in_it_can_be_repeated_and_judged(capsys: pytest.Cap
     run = json.loads(Path("results/runs/again/run.json").read_text())
     assert run["simulation"]["digest"] == finding["digest"]
     assert command("shrink", "again", "--jobs", "1") == 3
-    assert "It fails before clients have done anything" in capsys.readouterr().err
+    assert "fails before the first client operation" in capsys.readouterr().err
     shutil.rmtree("mine")
     assert command("check", "again") == 1
 

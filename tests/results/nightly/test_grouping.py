@@ -1,0 +1,85 @@
+"""One bug is one failure, however many checkers report it, and two bugs are two failures."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree
+
+import pytest
+
+from raftstorm.results.failure import ObservedFailure, failure_groups, failures, flatten_groups
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.outputs import write_outputs
+from raftstorm.results.nightly.reader import JOURNAL
+from tests.results.nightly.fake_results import commit, encode_entry
+
+
+def anomaly(checker: str, kind: str, *operations: int) -> dict[str, Any]:
+    return {"checker": f"register: {checker}", "kind": kind, "text": kind, "operations": [*operations]}
+
+
+def cause(rule: str, *anomalies: int) -> dict[str, Any]:
+    return {"rule": rule, "text": f"because of {rule}", "claims": [], "anomalies": [*anomalies]}
+
+
+STALE = [
+    anomaly("by-index", "index-behind", 8, 10),
+    anomaly("linearizable", "stale-read", 2, 10),
+    anomaly("by-index", "index-behind", 12, 14),
+    anomaly("read-consistency", "stale-read", 16, 18),
+]
+# This second bug shares a witness (operation 2) and two kinds of anomaly with the first.
+LOST = [
+    anomaly("linearizable", "lost-write", 2, 50),
+    anomaly("by-index", "index-behind", 48, 50),
+    anomaly("by-index", "stale-read", 2, 50),
+]
+ONE_CAUSE = {"anomalies": STALE + LOST, "cause": cause("entries-are-kept", *range(7))}
+TWO_CAUSES = ONE_CAUSE | {
+    "cause": cause("entries-are-kept", 4, 5, 6),
+    "other_causes": [cause("reads-are-confirmed", 1, 0, 2, 3)],
+}
+
+
+def store(root: Path, day: int, symptoms: tuple[ObservedFailure, ...]) -> Path:
+    folder = root / str(day)
+    folder.mkdir()
+    tested = Revision(commit=commit(day))
+    entry = JournalEntry(
+        cell="a", number=0, seed=day, backend="local", outcome=Outcome.INVALID, tested=tested, failures=symptoms
+    )
+    (folder / JOURNAL).write_bytes(encode_entry(entry))
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("verdict", "expected", "red", "covered"),
+    [
+        ({"anomalies": STALE}, [], 1, 0),
+        ({"anomalies": STALE}, ["stale read"], 0, 1),
+        ({"anomalies": STALE}, ["index behind"], 0, 1),
+        ({"anomalies": STALE + LOST}, [], 2, 0),
+        ({"anomalies": STALE + LOST}, ["stale read"], 1, 1),
+        (ONE_CAUSE, [], 1, 0),
+        (ONE_CAUSE, ["entries are kept"], 0, 1),
+        (TWO_CAUSES, [], 2, 0),
+    ],
+)
+def test_junit_has_one_case_per_bug(
+    verdict: dict[str, Any], expected: list[str], red: int, covered: int, tmp_path: Path
+) -> None:
+    folder = store(tmp_path, 1, flatten_groups(failure_groups({}, verdict)))
+    write_outputs(folder, [], expected)
+    junit = ElementTree.parse(folder / "junit.xml")
+    assert (len(junit.findall(".//failure")), len(junit.findall(".//skipped"))) == (red, covered)
+
+
+@pytest.mark.parametrize("verdict", [{"anomalies": STALE}, {"anomalies": STALE + LOST}, ONE_CAUSE, TWO_CAUSES])
+def test_ungrouped_results_of_earlier_releases_still_match(verdict: dict[str, Any], tmp_path: Path) -> None:
+    earlier = store(tmp_path, 1, tuple(ObservedFailure(*symptom) for symptom in failures({}, verdict)))
+    current = store(tmp_path, 2, flatten_groups(failure_groups({}, verdict)))
+    write_outputs(current, [earlier], [])
+    content = json.loads((current / "night.json").read_text())
+    assert ({failure["word"] for failure in content["found"]}, content["missing"]) == ({"KNOWN"}, [])
