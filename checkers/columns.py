@@ -17,11 +17,26 @@ from typing import Any, Final, overload
 
 import numpy as np
 
-from raftstorm.checkers.cursors import Column, Mask
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.lines import EventColumns, Lines, Names, codes
-from raftstorm.checkers.operation import PENDING, READS, Operation, Table, operation
-from raftstorm.checkers.plain import ALONE, FAIL, INFO, INVOKE, NULL, OK, OTHER, Values, is_from_null
+from raftstorm.checkers.lines import (
+    ABSENT,
+    ALONE,
+    FAIL,
+    INFO,
+    INVOKE,
+    NULL,
+    OK,
+    OTHER,
+    Column,
+    EventColumns,
+    Lines,
+    Mask,
+    Names,
+    Values,
+    codes,
+    is_from_null,
+)
+from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
 
 __all__ = ["FAIL", "INFO", "INVOKE", "NONE", "OK", "Column", "Mask", "Names", "NotWhole", "Operations", "Unpaired"]
 
@@ -112,7 +127,15 @@ class Operations(Table):
 
     def functions(self) -> set[str]:
         names = self.fs.all()
-        return {str(names[number]) for number in np.unique(self.f).tolist()}
+        return {str(names[number]) for number in np.flatnonzero(np.bincount(self.f)).tolist()}
+
+    def irregular(self) -> Iterator[Operation]:
+        rows = np.flatnonzero(self.outcome == OK)
+        places = self._places(rows)
+        if isinstance(self._source, _Events):
+            read, cas, txn = (self.with_f(*names)[rows] for names in (READS, ["cas"], ["txn"]))
+            places = places[txn | self._source.irregular(places, read, cas)]
+        return filter(is_irregular, self._source.operations(places))
 
     def outcomes(self) -> dict[EventType, int]:
         found = np.bincount(self.outcome, minlength=INFO + 1).tolist()
@@ -179,7 +202,7 @@ class Operations(Table):
             return self.take(np.arange(len(self))[at]) if (at.step or 1) > 0 else tuple(self)[at]
         if self._made is not None:
             return self._made[at]
-        return self._source.operation(int(self._places(np.arange(len(self)))[at]))
+        return self._source.operation(range(len(self))[at] if self._rows is None else int(self._rows[at]))
 
     def _places(self, rows: Column) -> Column:
         return rows if self._rows is None else self._rows[rows]
@@ -199,10 +222,18 @@ class _Events:
         return operation(self._events[self._invoke[place]], self._events[ended] if ended != NONE else None)
 
     def operations(self, places: Column) -> Iterator[Operation]:
-        events = self._events.whole() if isinstance(self._events, Lines) else self._events
+        many = 4 * len(places) > len(self._invoke)  # then decoding all events at once is faster
+        events = self._events.whole() if many and isinstance(self._events, Lines) else self._events
         ends = self._completion[places].tolist()
         completions = (events[ended] if ended != NONE else None for ended in ends)
         return map(operation, map(events.__getitem__, self._invoke[places].tolist()), completions)
+
+    def irregular(self, places: Column, read: Mask, cas: Mask) -> Mask:
+        values, invoke, completion = self._columns.values, self._invoke[places], self._completion[places]
+        no_response = values.is_null(completion)
+        mask = np.where(read, ~values.is_null(invoke) | no_response, ~no_response & ~values.equal(invoke, completion))
+        mask |= ~cas & (self._columns.actuals.first[completion] != ABSENT)
+        return mask
 
     def values(self, places: Column, ok: Mask, read: Mask) -> list[Any]:
         values = self._columns.values

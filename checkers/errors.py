@@ -1,14 +1,26 @@
-"""Errors in histories that are being read."""
+"""Errors raised for invalid histories and options."""
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from difflib import get_close_matches
+
 
 class HistoryError(ValueError):
-    """The bytes are not a history. `line` counts from 1. `why` may quote them, but is always one line that can be
-    printed."""
+    """The input is not a valid history. `line` counts from 1; `why` is always a single printable line."""
 
     def __init__(self, line: int, why: str) -> None:
         why = why if why.isprintable() else "".join(each if each.isprintable() else repr(each)[1:-1] for each in why)
         super().__init__(f"line {line}: {why}")
         self.line = line
         self.why = why
+
+
+class BadOption(ValueError):
+    """An option does not apply to the chosen model or format."""
+
+
+def suggest(name: str, choices: Collection[str]) -> str:
+    """Returns the end of an error message for an unknown name: the closest choice, or all of them."""
+    closest = get_close_matches(name, choices, n=1)
+    return f"did you mean {closest[0]!r}?" if closest else f"choose from {', '.join(choices)}."

@@ -68,6 +68,8 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     session: str | None = None
     read: str | None = None
     """Reads, on invoke and completion: the requested mode: linearizable, lease, sequential or stale."""
+    final: bool = False
+    """Marks a read that was made after the system had time to converge."""
     fault: str | None = None
     """Nemesis: the id that pairs a fault's begin with its end ("f1", "f2", ...)."""
     evidence: Any = None

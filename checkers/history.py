@@ -5,16 +5,19 @@ from __future__ import annotations
 import codecs
 import contextlib
 import gc
+import io
+import struct
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.operation import PENDING, READS, Operation, operation
+from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
 from raftstorm.checkers.wording import plainly
 
 if TYPE_CHECKING:
@@ -41,7 +44,25 @@ class History:
     timed: bool = True
     """Whether the times were recorded; otherwise the clock advances a millisecond for each event."""
     remark: str = ""
-    """Something odd about the file, for people, in one sentence. It changes no verdict."""
+    """Notes for the user on how the file was interpreted."""
+    ambiguous_nil: bool = False
+    """True if the file does not say what a read of nil means (see nil_reads.py)."""
+    conflicting_times: Sequence[int] = ()
+    """The recorded timestamp of each event, if they contradict the order of the events (see time_order.py)."""
+
+    def annotated(self, **fields: Any) -> History:
+        """Returns a copy with other metadata. Unlike `replace`, it keeps the operations that are already paired."""
+        copy = replace(self, **fields)
+        vars(copy).update(vars(self) | fields)
+        return copy
+
+    def with_remark(self, *sentences: str) -> History:
+        return self.annotated(remark=" ".join(filter(None, (self.remark, *sentences))))
+
+    def with_events(self, replacements: Iterable[Event]) -> History:
+        """Returns a copy in which the given events replace those with the same index."""
+        by_index = {event.index: event for event in replacements}
+        return replace(self, events=[by_index.get(event.index, event) for event in self.events]) if by_index else self
 
     def line_of(self, index: int) -> int:
         """The line of the file, from 1, on which an event is."""
@@ -59,6 +80,18 @@ class History:
             return tuple(pair(self.events))
         except HistoryError as error:
             raise HistoryError(self.line_of(error.line - 1), error.why) from None
+
+    @cached_property
+    def functions(self) -> frozenset[str]:
+        """The names of the client operations."""
+        operations = self.operations
+        return frozenset(operations.functions() if isinstance(operations, Table) else (op.f for op in operations))
+
+    @cached_property
+    def irregular_operations(self) -> Sequence[Operation]:
+        """The operations for which `is_irregular` holds, found without creating the others."""
+        operations = self.operations
+        return [*(operations.irregular() if isinstance(operations, Table) else filter(is_irregular, operations))]
 
     @cached_property
     def nemesis(self) -> Sequence[Event]:
@@ -97,12 +130,12 @@ def decode(data: bytes) -> History:
     """Reads history.jsonl. An incomplete last line was cut off while it was being written, and is left out (History.cut
     says so); anything else that is not an event raises HistoryError with its line number."""
     data = data.removeprefix(codecs.BOM_UTF8)
-    end, cut = _whole(data)
+    end, cut = complete_lines(data)
     lines: Sequence[int] = ()
     events = _fast(data, end)
     if events is None:
         events, lines = _line_by_line(data[:end])
-    _refuse_filled_in(events, lines)
+    reject_null_padding(events, lines)
     return History(events, cut=cut, lines=lines)
 
 
@@ -112,16 +145,16 @@ def _fast(data: bytes, end: int) -> Sequence[Event] | None:
         if end >= LARGE_BYTES:
             from raftstorm.checkers.lines import Lines
 
-            with _no_garbage():
+            with paused_gc():
                 return Lines.decoded(data, end)
         events = _decoder.decode_lines(memoryview(data)[:end])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, OverflowError):
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, struct.error):
         return None
     plain = len(events) == data.count(b"\n", 0, end) + (end > 0)
     return events if plain and all(event.index == at for at, event in enumerate(events)) else None
 
 
-def _whole(data: bytes) -> tuple[int, bool]:
+def complete_lines(data: bytes) -> tuple[int, bool]:
     """The end of the last complete line, without its newline, and whether part of another one follows."""
     end = _stripped(data, len(data))
     last = data.rfind(b"\n", 0, end) + 1
@@ -141,7 +174,7 @@ def _stripped(data: bytes, end: int) -> int:
 
 
 @contextlib.contextmanager
-def _no_garbage() -> Iterator[None]:
+def paused_gc() -> Iterator[None]:
     """While millions of permanent objects are created, looking for garbage among them takes half of the time.
     Afterwards the new objects count as old, so that later collections skip them too. So does any garbage of that
     moment, which is why this is not for small histories, of which there may be very many."""
@@ -161,7 +194,7 @@ def _line_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
     """The events, and their lines if some are empty. A number may be written as other tools write it: 1000000.0."""
     events: list[Event] = []
     lines: list[int] = []
-    for number, line in enumerate(data.split(b"\n"), start=1):
+    for number, line in enumerate(io.BytesIO(data), start=1):
         if not line.strip():
             continue
         event = _event(number, line)
@@ -180,17 +213,17 @@ def _event(number: int, line: bytes) -> Event:
             return _lax_decoder.decode(line)
         raise HistoryError(number, f"not an event: {plainly(error)}") from error
     except RecursionError:
-        raise HistoryError(number, "not an event: too many brackets inside each other") from None
+        raise HistoryError(number, "not an event: brackets are nested too deeply") from None
 
 
-def _refuse_filled_in(events: Sequence[Event], lines: Sequence[int]) -> None:
+def reject_null_padding(events: Sequence[Event], lines: Sequence[int]) -> None:
     """Tables have every member in every row, with null for missing ones. In a compare-and-set that would mean that it
     saw null instead of what it expected. Only in such a file do invocations have `actual`."""
-    if not events or events[0].actual is msgspec.UNSET:
+    if all(event.actual is msgspec.UNSET or event.type is EventType.OK for event in islice(events, 100)):
         return
     for event in events:
         if event.f == "cas" and event.type is EventType.OK and event.actual is None:
-            why = "`actual` is null as in every line, so whether this cas matched is not known: leave out what is null"
+            why = "'actual' is null on other events too, so it is unclear whether this cas matched: omit null fields"
             raise HistoryError(lines[event.index] if lines else event.index + 1, why)
 
 

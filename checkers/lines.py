@@ -1,38 +1,51 @@
-"""The events of a long history.jsonl, as its bytes and as columns.
+"""Columnar storage for the events of a large history.
 
-Millions of `Event` objects cost more time than everything that is then done with them, and a gigabyte. So the lines are
-read into columns, a few thousand at a time, and an event is created from its line on demand. A caller that iterates
-over all of them gets a list, which is then kept.
-
-Most lines are read without creating any objects (plain.py); others are decoded, and their events discarded again.
+Keeping millions of `Event` objects costs a gigabyte and more time than checking them. Instead, msgspec decodes the file
+in chunks, the fields that checkers need are copied into numpy arrays, and the objects are discarded. An event is
+decoded again from its line when it is accessed.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from itertools import count
-from operator import attrgetter
-from typing import Final, overload
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import chain, count
+from struct import Struct
+from typing import Any, Final, overload
 
 import msgspec
 import numpy as np
+import numpy.typing as npt
 
-from raftstorm.checkers.cursors import Column, Mask, Words
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.plain import FAIL, INFO, INVOKE, OK, Parsed, Values, name_of, parse
 
-CHUNK_BYTES: Final = 1 << 20
-"""Decoded at a time: few enough for the resulting objects to stay in the processor's caches."""
+Column = npt.NDArray[np.int64]
+Mask = npt.NDArray[np.bool_]
 
-_F, _KEY, _INDEX, _TYPE, _PROCESS, _TIME, _READ, _VALUE, _ACTUAL = map(
-    attrgetter, ("f", "key", "index", "type", "process", "time", "read", "value", "actual")
-)
+CHUNK_BYTES: Final = 1 << 18
+"""Small enough for the objects of one chunk to stay in the CPU cache."""
+
+INVOKE, OK, FAIL, INFO = range(4)
+NULL, ALONE, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
+"""Sentinels in `Values`: null; not a pair; the field is missing; the value is stored as an object."""
+
+
+class _StrictEvent(Event, forbid_unknown_fields=True, frozen=True, gc=False):
+    """Decoding into this type shows at no extra cost that a chunk has no unknown fields."""
+
+
 _decoder = msgspec.json.Decoder(Event)
+_strict_decoder = msgspec.json.Decoder(_StrictEvent)
+_field_decoder = msgspec.json.Decoder(dict[str, msgspec.Raw])
+
+
+def _column(numbers: Sequence[int]) -> Column:
+    """Converts integers to a read-only array, about twice as fast as numpy does."""
+    return np.frombuffer(Struct(f"{len(numbers)}q").pack(*numbers), np.int64)
 
 
 class Names:
-    """Values as numbers, counted from 0 in the order of their first occurrence."""
+    """Numbers values from 0, in order of first occurrence."""
 
     def __init__(self, *first: Hashable) -> None:
         self._numbers: defaultdict[Hashable, int] = defaultdict(count().__next__)
@@ -45,17 +58,81 @@ class Names:
         return len(self._numbers)
 
     def known(self, values: Iterable[Hashable]) -> list[int]:
-        """The numbers of those that have one."""
+        """Returns the numbers of the values that are already interned."""
         return [self._numbers[value] for value in values if value in self._numbers]
 
     def all(self) -> list[Hashable]:
         return list(self._numbers)
 
 
-class EventColumns:
-    """What pairing and judging need from all events, one row for each.
+def is_from_null(value: Any) -> bool:
+    """Returns True for a pair whose first element is null."""
+    return isinstance(value, list | tuple) and len(value) == 2 and value[0] is None
 
-    `type` holds INVOKE, OK, FAIL or INFO; `process`, `f`, `key` and `read` hold numbers into the names beside them."""
+
+def _scalars(values: Iterable[Any]) -> Column:
+    null, other = NULL, OTHER
+    return _column([null if v is None else v if type(v) is int and 0 <= v < 2**62 else other for v in values])
+
+
+class Values:
+    """A column of JSON values. Null, non-negative integers and pairs of these live in two arrays, others in a dict."""
+
+    def __init__(self, length: int) -> None:
+        self.first, self.second = np.full(length, ABSENT), np.full(length, ALONE)
+        self._objects: dict[int, Any] = {}
+
+    def put(self, rows: Column, values: Sequence[Any]) -> None:
+        self.first[rows] = scalars = _scalars(values)
+        others = np.flatnonzero(scalars == OTHER).tolist()
+        if pairs := [at for at in others if type(value := values[at]) is list and len(value) == 2]:
+            halves = _scalars(chain.from_iterable(map(values.__getitem__, pairs)))
+            first, second = halves[::2], halves[1::2]
+            fits = (first != OTHER) & (second != OTHER)
+            pair_rows = rows[_column(pairs)[fits]]
+            self.first[pair_rows], self.second[pair_rows] = first[fits], second[fits]
+            others = np.flatnonzero(self.first[rows] == OTHER).tolist()
+        self._objects.update(zip(rows[others].tolist(), map(values.__getitem__, others), strict=True))
+
+    def at(self, rows: Column) -> list[Any]:
+        first, second = self.first[rows], self.second[rows]
+        values: list[Any] = first.tolist()
+        for row in np.flatnonzero(first <= OTHER).tolist():
+            values[row] = self._resolve(values[row], int(rows[row]))
+        pairs = np.flatnonzero(second != ALONE)
+        for row, value in zip(pairs.tolist(), second[pairs].tolist(), strict=True):
+            values[row] = [values[row], None if value == NULL else value]
+        return values
+
+    def is_null(self, rows: Column) -> Mask:
+        mask: Mask = ((self.first == NULL) & (self.second == ALONE))[rows]
+        return mask
+
+    def equal(self, left: Column, right: Column) -> Mask:
+        """Compares the values in two sets of rows, element by element."""
+        first = self.first[left]
+        mask: Mask = (first == self.first[right]) & (self.second[left] == self.second[right])
+        rest = np.flatnonzero(mask & (first == OTHER))
+        pairs = zip(left[rest].tolist(), right[rest].tolist(), strict=True)
+        mask[rest] = [self._objects[one] == self._objects[other] for one, other in pairs]
+        return mask
+
+    def from_null(self, rows: Column) -> Mask:
+        """Applies `is_from_null` to each row."""
+        first = self.first[rows]
+        mask: Mask = (first == NULL) & (self.second[rows] != ALONE)
+        for row in np.flatnonzero(first == OTHER).tolist():
+            mask[row] = is_from_null(self._objects[int(rows[row])])
+        return mask
+
+    def _resolve(self, sentinel: int, row: int) -> Any:
+        return None if sentinel == NULL else msgspec.UNSET if sentinel == ABSENT else self._objects[row]
+
+
+class EventColumns:
+    """The event fields that pairing and checking need, one row per event.
+
+    `type` holds INVOKE, OK, FAIL or INFO. `process`, `f`, `key` and `read` hold numbers from the matching interner."""
 
     def __init__(self, length: int) -> None:
         self.index, self.time, self.type, self.process, self.f, self.key, self.read = (
@@ -63,130 +140,97 @@ class EventColumns:
         )
         self.processes, self.fs, self.keys, self.reads = Names(), Names(), Names(), Names(None)
         self.values, self.actuals = Values(length), Values(length)
-        self._spelled: dict[int, Hashable | None] = {}
 
     @classmethod
     def of(cls, events: Sequence[Event]) -> EventColumns:
         columns = cls(len(events))
-        columns.put(np.arange(len(events)), events)
+        columns.put(0, events)
         return columns
 
-    def put(self, rows: Column, events: Sequence[Event]) -> None:
-        """The content of these rows."""
-        self.index[rows] = np.fromiter(map(_INDEX, events), np.int64, len(events))
-        self.time[rows] = np.fromiter(map(_TIME, events), np.int64, len(events))
-        self.type[rows] = codes(map(_TYPE, events), len(events))
-        self.process[rows] = self.processes.numbers(map(_PROCESS, events))
-        self.f[rows] = self.fs.numbers(map(_F, events))
-        self.key[rows] = self.keys.numbers(map(_KEY, events))
-        self.read[rows] = self.reads.numbers(map(_READ, events))
-        self.values.put(rows, map(_VALUE, events))
-        self.actuals.put(rows, map(_ACTUAL, events))
-
-    def fill(self, at: slice, parsed: Parsed) -> Column:
-        """The next rows, as they were read. Returns which of them are missing, because their lines have another
-        form."""
-        plain = parsed.plain.copy()
-        self.index[at], self.time[at], self.type[at], self.read[at] = parsed.index, parsed.time, parsed.type, 0
-        self.process[at] = numbered(self.processes, parsed.process, plain, lambda process: process)
-        self.f[at] = numbered(self.fs, parsed.f, plain, self._name)
-        self.key[at] = numbered(self.keys, parsed.key, plain, self._name)
-        self.values.first[at], self.values.second[at] = parsed.value
-        self.actuals.first[at], self.actuals.second[at] = parsed.actual
-        others: Column = np.flatnonzero(~plain) + at.start
-        return others
-
-    def _name(self, word: int) -> Hashable | None:
-        if word not in self._spelled:
-            self._spelled[word] = name_of(word)
-        return self._spelled[word]
-
-
-def numbered(names: Names, found: Column | Words, plain: Mask, spelled: Callable[[int], Hashable | None]) -> Column:
-    """The numbers of the names in plain rows. A name that cannot be decoded (None) makes its rows not plain."""
-    different, which = _different(found[plain])
-    spelt = [spelled(each) for each in different.tolist()]
-    known = np.array([name is not None for name in spelt], np.bool_)
-    numbers = np.zeros(len(spelt), np.int64)
-    numbers[known] = names.numbers(name for name in spelt if name is not None)
-    rows = np.zeros(len(found), np.int64)
-    rows[plain] = numbers[which]
-    plain[plain] = known[which]
-    return rows
-
-
-def _different(found: Column | Words) -> tuple[Column | Words, Column]:
-    """The distinct values, and which of them each row has. Often all rows have the same, for example if there is one
-    key."""
-    if len(found) and (found == found[0]).all():
-        return found[:1], np.zeros(len(found), np.int64)
-    different, which = np.unique(found, return_inverse=True)
-    return different, which
+    def put(self, start: int, events: Sequence[Event]) -> None:
+        """Fills consecutive rows. Comprehensions read struct fields faster than `attrgetter` does."""
+        rows = slice(start, start + len(events))
+        self.index[rows] = _column([event.index for event in events])
+        self.time[rows] = _column([event.time for event in events])
+        self.type[rows] = codes([event.type for event in events], len(events))
+        self.process[rows] = self.processes.numbers([event.process for event in events])
+        self.f[rows] = self.fs.numbers([event.f for event in events])
+        self.key[rows] = self.keys.numbers([event.key for event in events])
+        self.read[rows] = self.reads.numbers([event.read for event in events])
+        self.values.put(np.arange(rows.start, rows.stop), [event.value for event in events])
+        unset = msgspec.UNSET
+        present = np.flatnonzero(np.frombuffer(bytes([event.actual is not unset for event in events]), np.bool_))
+        self.actuals.put(present + start, [events[at].actual for at in present.tolist()])
 
 
 def codes(types: Iterable[EventType], length: int) -> Column:
-    """By identity: an EventType hashes at the speed of Python."""
-    ids = np.fromiter(map(id, types), np.int64, length)
-    found: Column = np.full(length, INFO)
-    for code, type_ in ((INVOKE, EventType.INVOKE), (OK, EventType.OK), (FAIL, EventType.FAIL)):
-        found[ids == id(type_)] = code
-    return found
+    """Converts event types to column codes. Compares by identity, because hashing an enum calls Python code."""
+    invoke, ok, fail = EventType.INVOKE, EventType.OK, EventType.FAIL
+    codes = [INVOKE if each is invoke else OK if each is ok else FAIL if each is fail else INFO for each in types]
+    return np.frombuffer(bytes(codes), np.uint8, length).astype(np.int64)
 
 
 class Lines(Sequence[Event]):
-    """Equal to a list of the same events."""
+    """A list of events that decodes each one from its JSON line on access."""
 
     def __init__(self, data: bytes, starts: Column, columns: EventColumns) -> None:
-        """`starts`: where each line begins, and where the last one ends."""
+        """`starts` holds the offset of each line, followed by the end of the last one."""
         self._data = data
         self._starts = starts
-        self._made: list[Event] | None = None
+        self._cache: list[Event] | None = None
         self.columns = columns
+        self.unknown_fields: set[str] = set()
 
     @classmethod
     def decoded(cls, data: bytes, end: int) -> Lines | None:
-        """For all lines up to `end`. None if one of them is empty, not an event, or not the next one."""
-        length, row = data.count(b"\n", 0, end) + 1, 0
-        starts, columns = np.zeros(length + 1, np.int64), EventColumns(length)
-        for begin, stop in _chunks(data, end):
-            text = data[begin:stop]
-            ends = np.flatnonzero(np.frombuffer(text, np.uint8) == ord("\n"))
-            ends = ends if stop < end else np.append(ends, len(text))
-            begins = np.append(0, ends[:-1] + 1)
-            starts[row : row + len(begins)] = begins + begin
-            others = columns.fill(slice(row, row + len(begins)), parse(text, begins, ends))
-            odd = [text[begins[at] : ends[at]] for at in (others - row).tolist()]
-            events = _decoder.decode_lines(b"\n".join(odd))
-            if len(events) != len(odd):
+        """Reads the lines before `end`. Returns None if one is blank or out of sequence; raises if one is malformed."""
+        chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
+        ends = [
+            np.append(np.flatnonzero(np.frombuffer(chunk, np.uint8)[:-1] == ord("\n")) + 1, len(chunk)) + begin
+            for begin, chunk in chunks
+        ]
+        length, row = sum(map(len, ends)), 0
+        lazy = cls(data, np.concatenate([[0], *ends]), EventColumns(length))
+        for (_, chunk), lines in zip(chunks, ends, strict=True):
+            events = lazy._decode_chunk(chunk)
+            if len(events) != len(lines):
                 return None
-            columns.put(others, events)
-            row += len(begins)
-        starts[-1] = end
-        return cls(data, starts, columns) if np.array_equal(columns.index, np.arange(length)) else None
+            lazy.columns.put(row, events)
+            row += len(events)
+        return lazy if np.array_equal(lazy.columns.index, np.arange(length)) else None
+
+    def _decode_chunk(self, chunk: memoryview) -> Sequence[Event]:
+        try:
+            return _strict_decoder.decode_lines(chunk)
+        except msgspec.ValidationError:
+            events = _decoder.decode_lines(chunk)
+        self.unknown_fields.update(*_field_decoder.decode_lines(chunk))
+        self.unknown_fields.difference_update(Event.__struct_fields__)
+        return events
 
     def whole(self) -> list[Event]:
-        """All events, which are then kept."""
-        if self._made is None:
-            self._made = _decoder.decode_lines(memoryview(self._data)[: self._starts[-1]])
-        return self._made
+        """Decodes all events and caches them."""
+        if self._cache is None:
+            self._cache = _decoder.decode_lines(memoryview(self._data)[: self._starts[-1]])
+        return self._cache
 
     def of_process(self, process: int | str) -> Iterator[Event]:
-        """All events of one."""
         numbers = self.columns.processes.known([process])
         return map(self.__getitem__, np.flatnonzero(np.isin(self.columns.process, numbers)).tolist())
 
     def longer(self, size_bytes: int) -> Iterator[Event]:
-        """Those whose lines are longer."""
-        return map(self.__getitem__, np.flatnonzero(np.diff(self._starts) > size_bytes).tolist())
+        """Yields the events with a non-numeric value whose lines exceed the given size."""
+        rows = (np.diff(self._starts) > size_bytes) & (self.columns.values.first == OTHER)
+        return map(self.__getitem__, np.flatnonzero(rows).tolist())
 
     def __len__(self) -> int:
         return len(self.columns.index)
 
     def __iter__(self) -> Iterator[Event]:
-        return iter(self.whole()) if self._made is not None else self._one_by_one()
+        return iter(self._cache) if self._cache is not None else self._iterate()
 
-    def _one_by_one(self) -> Iterator[Event]:
-        """A caller that only looks at the first ones does not wait for all."""
+    def _iterate(self) -> Iterator[Event]:
+        """Decodes the first events individually, since many callers stop early."""
         yield from map(self._event, range(min(len(self), 100)))
         yield from self.whole()[100:]
 
@@ -197,7 +241,7 @@ class Lines(Sequence[Event]):
     def __getitem__(self, at: slice) -> list[Event]: ...
 
     def __getitem__(self, at: int | slice) -> Event | list[Event]:
-        if isinstance(at, slice) or self._made is not None:
+        if isinstance(at, slice) or self._cache is not None:
             return self.whole()[at]
         return self._event(range(len(self))[at])
 
@@ -211,7 +255,7 @@ class Lines(Sequence[Event]):
 
 
 def _chunks(data: bytes, end: int) -> Iterator[tuple[int, int]]:
-    """Where complete lines begin and end, some at a time."""
+    """Yields byte ranges of about CHUNK_BYTES that end at line boundaries."""
     begin = 0
     while begin < end:
         stop = data.find(b"\n", begin + CHUNK_BYTES, end) + 1 or end

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -55,6 +55,21 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
     return Operation(process, f, key, value, outcome, began, completion.index, invoke, completion)
 
 
+def is_irregular(op: Operation) -> bool:
+    """Returns True for a successful operation that is neither a plain read of a value nor a plainly acknowledged
+    update.
+
+    Only these can need the attention of responses.py and nil_reads.py. Transactions always count."""
+    if op.outcome is not EventType.OK or op.completion is None:
+        return False
+    argument, response = op.invoke.value, op.completion.value
+    if op.f == "txn" or (op.f != "cas" and op.completion.actual is not msgspec.UNSET):
+        return True
+    if op.f in READS:
+        return argument is not None or response is None
+    return response is not None and (type(response) is not type(argument) or response != argument)
+
+
 class Table(Sequence[Operation]):
     """Operations of a long history, with summaries that do not need them one by one. The only implementation is in
     columns.py, which needs numpy; short histories do without it."""
@@ -66,6 +81,10 @@ class Table(Sequence[Operation]):
     @abstractmethod
     def functions(self) -> Collection[str]:
         """Every f that there is."""
+
+    @abstractmethod
+    def irregular(self) -> Iterable[Operation]:
+        """Returns the operations for which `is_irregular` holds."""
 
     @abstractmethod
     def outcomes(self) -> Mapping[EventType, int]:

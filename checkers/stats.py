@@ -50,7 +50,7 @@ def unless_nothing_succeeded(result: Result, history: History) -> Result:
     is then the reason, whatever else was missing."""
     if result.verdict is not Verdict.INVALID and history.operations and not counts(history)["ok"]:
         result.verdict = Verdict.UNKNOWN
-        result.reason = "no operation is known to have succeeded, so there is nothing to hold against the model"
+        result.reason = "no operation is known to have succeeded, so there is nothing to check"
     return result
 
 

@@ -22,19 +22,24 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from importlib.machinery import ModuleSpec
 
+    from raftstorm.checkers.library import AnyModel
     from raftstorm.checkers.verdict import Result
     from raftstorm.results.store import RunFolder
 
 __all__ = ["check", "read_run", "run"]
 
 
-def check(history: str | PathLike[str] | bytes, model: str, **options: Any) -> Result:
-    """Judges a history, a file or its bytes, by a model, like `raftstorm check --model`. `options` are those of
-    `raftstorm.checkers.library.check_bytes`."""
-    from raftstorm.checkers.library import check_bytes
+def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = None, **options: Any) -> Result:
+    """Checks a history against a model, like `raftstorm check`.
 
-    data = history if isinstance(history, bytes) else Path(history).read_bytes()
-    return check_bytes(data, model, **options)
+    `history` is a file, a store directory, or the bytes of a file. `model` is a built-in model's name, an object with
+    `initial` and `step(state, op)`, or the path of a Python file that defines them; by default it is inferred.
+    `options` are those of `raftstorm.checkers.library.check_bytes`."""
+    from raftstorm.checkers.library import check_bytes
+    from raftstorm.harness.run.checking.history_source import Source, load_model, read_source
+
+    source = Source("", history) if isinstance(history, bytes) else read_source(Path(history))
+    return check_bytes(source.data, source.workload if model is None else load_model(model), **options)
 
 
 def run(**options: Any) -> RunFolder:

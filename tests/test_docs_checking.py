@@ -74,4 +74,4 @@ def test_models_are_as_the_page_has_them() -> None:
 
 
 def test_formats_are_all_there() -> None:
-    assert all(f"| {name} |" in PAGE.read_text() for name in READERS)
+    assert all(f"| {name} |" in (ROOT / "docs/reference/history-format.md").read_text() for name in READERS)

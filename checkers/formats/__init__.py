@@ -1,45 +1,51 @@
-"""Reads histories from files, our own and those of other tools, into our format.
+"""Readers for history files. `read` is the entry point.
 
-    read(data, "auto")       the one call: bytes in, History out
-    text.py                  unpacks and decodes the file, and refuses what is too large
-    detect.py                which format it is
-    raftstorm.py             history.jsonl
-    jepsen_edn.py, jepsen_json.py, jepsen_log.py
-                             Jepsen's histories; jepsen.py: what they have in common
-    porcupine_kv.py          Porcupine's key-value histories
-    elle_edn.py              Elle's transactions
-    edn.py, values.py        EDN, and its values as JSON's; maps.py: what the EDN formats share; objects.py: JSON
-    clients.py, independent.py, micro_operations.py
-                             what a file only implies: who did it, keys inside values, transactions
-    building.py              from lines to a history: order, times, pairs
+    decoding.py, detect.py    decompress and decode a file, and recognize its format
+    edn.py, json_objects.py   parse EDN and JSON; edn_lines.py transcodes large EDN files to JSON
+    native.py, jepsen_*.py, elle_edn.py, porcupine_kv.py
+                              formats with one record per event
+    rows.py, csv_rows.py, porcupine_json.py
+                              formats with one record per operation
+    normalize.py              the steps that all formats share, ending in builder.py
+    export.py                 writes a history for Knossos and Elle
 
-A new format is a reader that makes a Line from each event and passes them to history_of (jepsen.py), a row in READERS,
-and a line in detect.py.
+To add a format, write a reader that passes `Record`s to `build_history`, and register it in READERS and detect.py.
 
-Whatever the bytes are, a reader returns a History or raises HistoryError with the line
-(tests/checkers/formats/fuzzing.py tries millions of inputs), in time and memory proportional to their number.
+For any input, a reader either returns a History or raises HistoryError with a line number, in time and memory
+proportional to the input. tests/checkers/formats/fuzzing.py tests this.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
-from difflib import get_close_matches
-from typing import Any, Final
+from typing import Final, Unpack
 
+from raftstorm.checkers.errors import BadOption, suggest
+from raftstorm.checkers.formats.csv_rows import read_csv
 from raftstorm.checkers.formats.detect import detected
 from raftstorm.checkers.formats.elle_edn import read_elle_edn
+from raftstorm.checkers.formats.jepsen import ReadOptions
 from raftstorm.checkers.formats.jepsen_edn import read_jepsen_edn
 from raftstorm.checkers.formats.jepsen_json import read_jepsen_json
 from raftstorm.checkers.formats.jepsen_log import read_jepsen_log
+from raftstorm.checkers.formats.porcupine_json import read_etcd_report, read_porcupine_json
 from raftstorm.checkers.formats.porcupine_kv import read_porcupine_kv
 from raftstorm.checkers.formats.raftstorm import read_raftstorm
-from raftstorm.checkers.formats.text import opened
-from raftstorm.checkers.history import LARGE_BYTES, History, HistoryError, _no_garbage
+from raftstorm.checkers.formats.rows import read_json_rows
+from raftstorm.checkers.formats.text import opened, strip_ci_prefixes
+from raftstorm.checkers.history import LARGE_BYTES, History, paused_gc
+from raftstorm.checkers.times import apply_order
 
 AUTO: Final = "auto"
 JEPSEN_EDN: Final = "jepsen-edn"
 ELLE_EDN: Final = "elle-edn"
+ROW_READERS: Final[Mapping[str, Callable[..., History]]] = {
+    "csv": read_csv,
+    "json-rows": read_json_rows,
+    "porcupine-json": read_porcupine_json,
+    "etcd-report": read_etcd_report,
+}
 READERS: Final[Mapping[str, Callable[..., History]]] = {
     "raftstorm": read_raftstorm,
     JEPSEN_EDN: read_jepsen_edn,
@@ -47,46 +53,30 @@ READERS: Final[Mapping[str, Callable[..., History]]] = {
     "jepsen-log": read_jepsen_log,
     "porcupine-kv": read_porcupine_kv,
     ELLE_EDN: read_elle_edn,
+    **ROW_READERS,
 }
-ASKED: Final[Mapping[str, tuple[str, ...]]] = {
-    "raftstorm": ("keyed",),
-    JEPSEN_EDN: ("nil_reads_say_nothing", "keyed"),
-    "jepsen-json": ("nil_reads_say_nothing", "keyed", "of_elle"),
-    "jepsen-log": ("keyed",),
-}
-"""The questions of `read` that a format leaves open."""
 
 
 class UnknownFormat(ValueError):
-    """`str(error)` is one sentence, with the nearest name."""
+    """No format has the given name."""
 
 
 def read(
-    data: bytes,
-    format: str = AUTO,
-    *,
-    nil_reads_say_nothing: bool = False,
-    of_elle: bool = True,
-    keyed: bool | None = None,
+    data: bytes, format: str = AUTO, *, order: str | None = None, **options: Unpack[ReadOptions]
 ) -> tuple[History, str]:
-    """The history, and its format. Raises UnknownFormat, and HistoryError with the line.
+    """Parses a history and returns it with the name of its format. Raises UnknownFormat, BadOption and HistoryError.
 
-    `nil_reads_say_nothing` is for histories in jepsen-edn and jepsen-json: the value of an ok read of nil is not known.
-    Without `of_elle`, format detection does not treat transactions as Elle's. `keyed`: whether values are [key value],
-    as Jepsen's independent keys make them; None: the events decide."""
-    data = opened(data)
+    `order` is "lines" or "time" and decides which counts if the two conflict. By default, both are checked."""
+    data = strip_ci_prefixes(opened(data))
     name = detected(data) if format == AUTO else format
-    if format == AUTO and name == ELLE_EDN and not of_elle:
+    if format == AUTO and name == ELLE_EDN and not options.get("of_elle", True):
         name = JEPSEN_EDN
     if name not in READERS:
-        nearest = get_close_matches(name, READERS, n=1)
-        hint = f"did you mean {nearest[0]!r}?" if nearest else f"there are: {', '.join((AUTO, *READERS))}."
-        raise UnknownFormat(f"There is no format named {name!r}: {hint}")
-    if keyed and "keyed" not in ASKED.get(name, ()):
-        raise HistoryError(1, f"values in {name} are never [key value]: leave out --keyed")
-    said: dict[str, Any] = {"nil_reads_say_nothing": nil_reads_say_nothing, "keyed": keyed, "of_elle": of_elle}
-    with _no_garbage() if len(data) >= LARGE_BYTES else nullcontext():
-        return READERS[name](data, **{question: said[question] for question in ASKED.get(name, ())}), name
+        raise UnknownFormat(f"There is no format named {name!r}: {suggest(name, (AUTO, *READERS))}")
+    if name in ROW_READERS and order == "lines":
+        raise BadOption(f"--order lines does not apply to {name}, where start and end times give the order.")
+    with paused_gc() if len(data) >= LARGE_BYTES else nullcontext():
+        return apply_order(READERS[name](data, **options), order), name
 
 
 __all__ = [

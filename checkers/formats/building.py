@@ -1,191 +1,171 @@
-"""From the lines of foreign files to a history of ours.
+"""Validates records and converts them to the events of a history.
 
-A reader adds what it finds line by line, unchanged; `history` then looks at the whole:
-
-- Order: that of the file, unless every event has its own `:index` and those are in another order.
-- Times: those of the file, if every event has one; otherwise the clock advances a millisecond for each event. They
-  never go back, and if they do not begin near zero (as times of day do not), they are counted from the first event.
-- Event indexes are positions from 0, without gaps, whatever the file's own are; `History.lines` has each event's line.
+Events are numbered from 0, whatever the file's own indexes are. If some event has no timestamp, the clock shown to
+users advances one millisecond per event.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from collections.abc import Sequence
+from itertools import accumulate
 from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.formats.maps import (
+    NATIVE_FIELDS,
+    RESPONSE_FIELDS,
+    SUCCESS_FIELDS,
+    Line,
+    shown,
+    unused_fields,
+    unused_fields_remark,
+)
+from raftstorm.checkers.formats.timestamps import to_nanoseconds
 from raftstorm.checkers.formats.values import as_json, as_text, name_of
-from raftstorm.checkers.history import READS, History, HistoryError
-from raftstorm.checkers.times import remark
+from raftstorm.checkers.history import READS, History, HistoryError, reject_null_padding
+from raftstorm.checkers.times import note_backward_times
 
 EVENT_NS: Final = 1_000_000
-"""How far the clock advances with each event, if the file has no times."""
-DAY_NS: Final = 24 * 3600 * 10**9
-MOST: Final = 2**62
-"""Larger numbers are not valid as processes or times."""
-READ_OF_NIL: Final = "read-of-nil: it says nothing"
 READ_MODES: Final = frozenset(("linearizable", "lease", "sequential", "stale"))
-"""The possible modes of a read (docs/reference/history-format.md, `read`). Foreign maps may have anything there."""
 TYPES: Final = {str(type_): type_ for type_ in EventType}
-
-
-class Line(msgspec.Struct, gc=False):
-    """One event as the file has it: values in EDN's terms, nothing checked."""
-
-    line: int
-    process: Any
-    type: Any
-    f: Any
-    value: Any = None
-    key: Any = None
-    error: Any = None
-    index: Any = None
-    time: Any = None
-    read: Any = None
-    pair_key: Any = None
-    """The key in the pair that is the value, as export.py writes it; False: the value only looks like such a pair."""
+FINAL_READ: Final = "final-read"
+NO_OPERATIONS: Final = "the history has no client operations"
+RETURNING: Final = frozenset((*READS, FINAL_READ, "dequeue", "drain", "pop", "generate"))
+"""The operations that take no argument and return a value."""
 
 
 class Builder:
-    """`nil_reads_say_nothing`: an ok read of nil matches any state, so its outcome is info. In a transaction on several
-    registers, [:read k nil] is left out for the same reason."""
-
-    def __init__(self, *, nil_reads_say_nothing: bool = False) -> None:
-        self._nil_reads_say_nothing = nil_reads_say_nothing
-        self._open: dict[int | str, tuple[str, str | None]] = {}
+    def __init__(self, *, verbatim: bool = False) -> None:
+        self._verbatim = verbatim
+        self._open: dict[int | str, Event] = {}
         self._keys: dict[str, Any] = {}
+        self._extra_fields: set[Any] = set()
 
-    def history(self, lines: Sequence[Line]) -> History:
-        """Raises HistoryError for an invalid event, for one that does not follow from those before it, and for an empty
-        history."""
-        ordered = in_order(lines)
-        recorded = _times(ordered)
-        times = recorded or range(0, len(ordered) * EVENT_NS, EVENT_NS)
-        events = [self._event(at, line, times[at]) for at, line in enumerate(ordered)]
-        if not any(event.process != NEMESIS for event in events):
-            raise HistoryError(lines[0].line if lines else 1, "there is no operation of a client in it")
-        odd = "" if recorded is None else _backwards(ordered)
-        return History(events, lines=[line.line for line in ordered], timed=recorded is not None, remark=odd)
+    def history(self, records: Sequence[Line]) -> History:
+        """Raises HistoryError for an invalid or unpaired event, and if there are no operations."""
+        lines = [record.line for record in records]
+        if all(record.process == NEMESIS for record in records):
+            raise HistoryError(lines[0] if lines else 1, NO_OPERATIONS)
+        recorded = _recorded_times(records)
+        timed = all(record.time is not None or record.process == NEMESIS for record in records)
+        times = accumulate(recorded, max) if timed else range(0, len(records) * EVENT_NS, EVENT_NS)
+        events = [*map(self._event, range(len(records)), records, times)]
+        reject_null_padding(events, lines)
+        self._reject_missing_values(events, records)
+        history = History(events, lines=lines, timed=timed, remark=unused_fields_remark(self._extra_fields))
+        return history if recorded == sorted(recorded) else note_backward_times(history, recorded)
 
-    def _event(self, index: int, line: Line, time: int) -> Event:
-        at = line.line
-        process = _process(at, line.process)
-        type_ = TYPES.get(line.type) if isinstance(line.type, str) else None
+    def _event(self, index: int, record: Line, time: int) -> Event:
+        line, process, f = record.line, record.process, record.f
+        type_ = TYPES.get(record.type) if isinstance(record.type, str) else None
         if type_ is None:
-            raise HistoryError(at, f"type {line.type!r} is not one of {', '.join(TYPES)}")
-        if not isinstance(line.f, str):
-            raise HistoryError(at, f"f {line.f!r} is not a name")
+            raise HistoryError(line, f"type {shown(record.type)} is not one of {', '.join(TYPES)}")
+        if not isinstance(f, str):
+            raise HistoryError(line, f"'f' must be the name of an operation, not {shown(f)}")
+        invoke = self._open.pop(process, None)
         event = Event(
             index=index,
             time=time,
-            process=process,
+            process=NEMESIS if process == NEMESIS else process,
             type=type_,
-            f=str(line.f),
-            key=None if line.key is None else self._key(at, line.key),
-            value=_nemesis_value(at, line.value) if process == NEMESIS else as_json(at, line.value),
-            error=None if line.error is None else _words(at, line.error),
-            read=None if line.read is None else _read_mode(line.read),
+            f="read" if f == FINAL_READ else str(f),
+            final=f == FINAL_READ,
+            key=self._key(line, record.key) if record.key is not None else None if invoke is None else invoke.key,
+            value=_nemesis_value(line, record.value) if process == NEMESIS else as_json(line, record.value),
+            error=None if record.error is None else name_of(line, record.error),
+            read=None if record.read is None else self._read_mode(record.read),
         )
-        return event if process == NEMESIS else self._checked(line, event)
+        if record.extra:
+            event = msgspec.structs.replace(event, **self._from_extra(line, record.extra, event, invoke))
+        if process == NEMESIS:
+            return event
+        if type_ is EventType.INVOKE:
+            if invoke is not None:
+                raise HistoryError(line, f"process {process} invokes before its last operation completed")
+            self._open[process] = event
+        elif invoke is None or invoke.f != event.f:
+            raise HistoryError(line, f"process {process} completes a {f} that it never invoked")
+        elif invoke.key != event.key:
+            raise HistoryError(
+                line, f"process {process} invoked {f} on key {invoke.key} but completes it on {event.key}"
+            )
+        return event
 
     def _key(self, line: int, key: Any) -> str:
+        key = int(key) if isinstance(key, float) and key.is_integer() else key
         name = name_of(line, key)
         known = self._keys.setdefault(name, key)
         if known is not key and (known != key or type(known) is not type(key)):
-            raise HistoryError(line, f"{key!r} and {known!r} are two keys that have the same name")
+            raise HistoryError(line, f"the keys {key!r} and {known!r} differ but have the same name")
         return name
 
-    def _checked(self, line: Line, event: Event) -> Event:
-        process = event.process
-        if event.type is EventType.INVOKE:
-            if process in self._open:
-                raise HistoryError(line.line, f"process {process} invokes before its last operation completed")
-            self._open[process] = event.f, event.key
-            return event
-        invoked = self._open.pop(process, None)
-        if invoked != (event.f, event.key):
-            raise HistoryError(line.line, _not_invoked(event, invoked))
-        if self._nil_reads_say_nothing and event.type is EventType.OK:
-            return _without_nil_reads(line.value, event)
-        return event
-
-
-def _without_nil_reads(value: Any, event: Event) -> Event:
-    """`value`: as the file has it, where nil and :nil still differ."""
-    if value is None and event.f in READS:
-        return msgspec.structs.replace(event, type=EventType.INFO, error=READ_OF_NIL)
-    if event.f == "txn" and isinstance(value, list | tuple) and any(map(_reads_nil, value)):
-        kept = [each for raw, each in zip(value, event.value, strict=True) if not _reads_nil(raw)]
-        return msgspec.structs.replace(event, value=kept)
-    return event
-
-
-def _reads_nil(micro: Any) -> bool:
-    return isinstance(micro, list | tuple) and len(micro) == 3 and micro[0] == "read" and micro[2] is None
-
-
-def _not_invoked(event: Event, invoked: tuple[str, str | None] | None) -> str:
-    if invoked is not None and invoked[0] == event.f:
-        return f"process {event.process} completes a {event.f} of {event.key} that it invoked of {invoked[1]}"
-    return f"process {event.process} completes a {event.f} that it never invoked"
-
-
-def in_order(lines: Sequence[Line]) -> Sequence[Line]:
-    """By index, if the indexes make sense; see above."""
-    indexes = [line.index for line in lines]
-    if {*map(type, indexes)} != {int} or len(set(indexes)) != len(indexes) or indexes == sorted(indexes):
-        return lines
-    return sorted(lines, key=lambda line: line.index)
-
-
-def _times(lines: Sequence[Line]) -> Sequence[int] | None:
-    times = [line.time for line in lines]
-    if {*map(type, times)} != {int} or min(times) < 0 or max(times) >= MOST:
+    def _read_mode(self, mode: Any) -> str | None:
+        if isinstance(mode, str) and mode in READ_MODES:
+            return str(mode)
+        self._extra_fields.add("read")
         return None
-    return [*_never_back(times, times[0] if times[0] > DAY_NS else 0)]
+
+    def _from_extra(self, line: int, extra: dict[Any, Any], event: Event, invoke: Event | None) -> dict[str, Any]:
+        """Returns the event fields that a record's less common fields set."""
+        fields = {name: value for name, value in extra.items() if type(value) is NATIVE_FIELDS.get(name)}
+        if event.process == NEMESIS:
+            return fields | {"evidence": _nemesis_value(line, extra.get("evidence"))}
+        self._extra_fields.update(extra)
+        if extra.get("final?") is True or extra.get("final") is True:
+            fields["final"] = True
+        if "actual" in extra:
+            fields["actual"] = as_json(line, extra["actual"])
+        if event.type is EventType.INVOKE and as_json(line, extra.get("input")) not in (None, event.value):
+            raise HistoryError(line, "'input' and 'value' differ: keep only the one that is the argument")
+        if event.type is EventType.OK and invoke is not None:
+            fields["value"] = _response(line, extra, invoke.value, event)
+        return fields
+
+    def _reject_missing_values(self, events: Sequence[Event], records: Sequence[Line]) -> None:
+        """If no read or no write has a value, it is probably in a field that was not recognized."""
+        for functions, type_ in ((RETURNING, EventType.OK), (("write", "put", "add"), EventType.INVOKE)):
+            if self._verbatim or any(event.f in functions and event.value is not None for event in events):
+                continue
+            for event, record in zip(events, records, strict=True):
+                if event.f in functions and event.type is type_ and event.process != NEMESIS:
+                    present = [name for name, value in (record.extra or {}).items() if value is not None]
+                    if unused := unused_fields(present):
+                        why = f"no {event.f} has a 'value': if it is in {unused}, rename that field, else remove it"
+                        raise HistoryError(record.line, why)
 
 
-def _backwards(lines: Sequence[Line]) -> str:
-    """For times that go back. If they show that events are grouped by client, clients.py has refused them."""
-    times = [line.time for line in lines]
-    if times == sorted(times):
-        return ""
-    back = next(line for before, line in pairwise(lines) if line.time < before.time)
-    return remark(back.line)
+def _response(line: int, extra: dict[Any, Any], argument: Any, completion: Event) -> Any:
+    """Returns a completion's response, from whichever field holds it. Raises HistoryError if fields conflict."""
+    responses = {name: as_json(line, extra[name]) for name in RESPONSE_FIELDS if extra.get(name) is not None}
+    for name in SUCCESS_FIELDS:
+        if extra.get(name) is False:
+            if completion.f in RETURNING:
+                raise HistoryError(
+                    line, f"the type is ok but {name!r} is false: record a failed {completion.f} as fail"
+                )
+            responses[name] = False
+    if completion.value is not None and canonical(completion.value) != canonical(argument):
+        responses["value"] = completion.value
+    if len({*map(canonical, responses.values())}) > 1:
+        conflict = " and ".join(f"{name!r} is {as_text(value)[:40]}" for name, value in responses.items())
+        raise HistoryError(line, f"{conflict}: keep only the field that is the response")
+    return next(iter(responses.values()), completion.value)
 
 
-def _never_back(times: Iterable[int], start: int) -> Iterable[int]:
-    latest = start
-    for time in times:
-        latest = max(latest, time)
-        yield latest - start
-
-
-def _is_whole(value: Any) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)
-
-
-def _process(line: int, process: Any) -> int | str:
-    if _is_whole(process) and abs(process) < MOST:
-        return int(process)
-    if isinstance(process, str) and process == NEMESIS:
-        return NEMESIS
-    raise HistoryError(line, f"process {process!r} is neither a number nor nemesis")
-
-
-def _read_mode(mode: Any) -> str | None:
-    return str(mode) if isinstance(mode, str) and mode in READ_MODES else None
-
-
-def _words(line: int, error: Any) -> str:
-    return str(error) if isinstance(error, str) else as_text(as_json(line, error))
+def _recorded_times(records: Sequence[Line]) -> list[int]:
+    """Returns each record's time in nanoseconds. A record without one gets that of the record before it."""
+    stamped = [record for record in records if record.time is not None]
+    times = to_nanoseconds([record.time for record in stamped], [record.line for record in stamped])
+    if len(stamped) in (0, len(records)):
+        return times
+    return [times[max(0, seen - 1)] for seen in accumulate(int(record.time is not None) for record in records)]
 
 
 def _nemesis_value(line: int, value: Any) -> Any:
-    """It is shown, never judged, so anything will do."""
+    """A nemesis value is only displayed, so one without a JSON form becomes text."""
     try:
         return as_json(line, value)
     except HistoryError:

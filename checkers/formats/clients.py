@@ -1,67 +1,62 @@
-"""Who did what, and in which order, if a file only implies it.
-
-- Events without :process: if every completion directly follows its invocation, one client did everything, one
-  operation after another. A client whose answer is unknown is replaced, as in Jepsen. Otherwise nothing shows which
-  completion belongs to which invocation.
-- Events grouped by client, because each client kept its own: the order of the file is then not the order in time, and
-  a history that is judged in it may be called invalid although nothing went wrong. The times reveal that, if whole
-  operations precede others that come before them in the file. Whether the clients shared a clock, no file says; so that
-  is refused.
-"""
+"""Assigns process numbers to records that have a name or no process at all."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import groupby
+from itertools import count, islice
 from typing import Final
 
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.building import Line, in_order
+from raftstorm.checkers.formats.maps import Line, shown
 from raftstorm.checkers.history import HistoryError
 
-GROUPED: Final = (
-    "the events stand client by client, not in the order of :time: sort them by :time, if all clients had one clock"
-)
+MAX_PROCESS: Final = 2**62
+MAX_LISTED: Final = 10
 
 
-def with_processes(lines: Sequence[Line]) -> Sequence[Line]:
-    """Raises HistoryError if nothing shows who did what."""
-    without = [line for line in lines if line.process is None]
-    if not without:
-        return lines
-    if len(without) < sum(line.process != NEMESIS for line in lines):
-        raise HistoryError(without[0].line, "an event without :process, which others have")
-    return [*_by_one_client(in_order(lines))]
+def has_processes(records: Sequence[Line]) -> bool:
+    """Returns whether the records name their process. Raises HistoryError if only some do."""
+    anonymous = [record for record in records if record.process is None]
+    if anonymous and len(anonymous) < sum(record.process != NEMESIS for record in records):
+        raise HistoryError(anonymous[0].line, "the event has no 'process' field, although others do")
+    return not anonymous
 
 
-def _by_one_client(lines: Sequence[Line]) -> Iterator[Line]:
+def with_processes(records: Sequence[Line]) -> Sequence[Line]:
+    """Attributes records without processes to one sequential client. Raises HistoryError if operations overlap."""
+    return records if has_processes(records) else [*_as_one_client(records)]
+
+
+def _as_one_client(records: Sequence[Line]) -> Iterator[Line]:
     process, busy = 0, False
-    for line in lines:
-        if line.process == NEMESIS:
-            yield line
+    for record in records:
+        if record.process == NEMESIS:
+            yield record
             continue
-        if busy == (line.type == "invoke"):
-            raise HistoryError(line.line, "an event without :process, by which invocations find their completions")
-        yield msgspec.structs.replace(line, process=process)
+        if busy == (record.type == "invoke"):
+            raise HistoryError(record.line, "a 'process' field is needed to pair invocations with completions")
+        yield msgspec.structs.replace(record, process=process)
         busy = not busy
-        process += line.type == "info"
+        process += record.type == "info"  # as in Jepsen, an indeterminate operation retires its process
 
 
-def refuse_grouped(lines: Sequence[Line]) -> None:
-    """Raises HistoryError for events grouped by client, if their times are in another order."""
-    clients = [line for line in in_order(lines) if line.process != NEMESIS]
-    times = [line.time for line in clients]
-    if not {*map(type, times)} <= {int, float} or times == sorted(times):
-        return
-    groups = [[*group] for _, group in groupby(clients, key=lambda line: line.process)]
-    if len({repr(group[0].process) for group in groups}) < len(groups):
-        return
-    latest_begin = min(times)
-    for group in groups:
-        ends = [line.time for line in group if line.type != "invoke"]
-        if ends and min(ends) < latest_begin:
-            raise HistoryError(group[0].line, GROUPED)
-        begins = [line.time for line in group if line.type == "invoke"]
-        latest_begin = max([latest_begin, *(begins or ends)])  # of completions alone, only the end is known
+def number_processes(records: Sequence[Line]) -> str:
+    """Replaces process names with unused numbers, in place. Returns a remark that lists the numbers."""
+    named = [each for each in records if type(each.process) is not int or abs(each.process) >= MAX_PROCESS]
+    named = [each for each in named if each.process not in (None, NEMESIS)]
+    if not named:
+        return ""
+    taken = {record.process for record in records if type(record.process) is int}
+    free = (number for number in count() if number not in taken)
+    numbers: dict[str | int, int] = {}
+    for record in named:
+        name = record.process
+        if not isinstance(name, str) and type(name) is not int:
+            raise HistoryError(record.line, f"process {shown(name)} is neither an integer nor a name")
+        if name not in numbers:
+            numbers[name] = next(free)
+        record.process = numbers[name]
+    listed = ", ".join(f"{number} is {shown(name)}" for name, number in islice(numbers.items(), MAX_LISTED))
+    return f"Processes are numbered in order of appearance: {listed}{', and so on' * (len(numbers) > MAX_LISTED)}."

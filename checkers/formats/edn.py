@@ -164,7 +164,7 @@ def elements_of(text: str) -> Iterator[tuple[int, Any]]:
     reader = _Reader(text, opening.end())
     yield from reader.elements(closing="]" if opening[1] == "[" else ")")
     for line, _ in reader.elements(closing=""):
-        raise HistoryError(line, "something follows after the end of the list")
+        raise HistoryError(line, "unexpected text after the end of the list")
 
 
 class _Reader:
@@ -192,7 +192,7 @@ class _Reader:
     def _until(self, closing: str, depth: int) -> list[Any]:
         """The elements of a collection whose opening bracket was read."""
         if depth > MOST_NESTED:
-            raise HistoryError(self._line, f"more than {MOST_NESTED} brackets inside each other")
+            raise HistoryError(self._line, f"brackets are nested more than {MOST_NESTED} deep")
         found: list[Any] = []
         atoms = self._atoms
         for token in self._tokens:
@@ -207,7 +207,7 @@ class _Reader:
     def _one(self, depth: int) -> Any:
         """The element that must follow."""
         if depth > MOST_NESTED:
-            raise HistoryError(self._line, f"more than {MOST_NESTED} brackets inside each other")
+            raise HistoryError(self._line, f"brackets are nested more than {MOST_NESTED} deep")
         for token in self._tokens:
             value = self._value(token, "", depth + 1)
             if value is not _NOTHING:
@@ -217,7 +217,7 @@ class _Reader:
     def _ended(self, lacking: str) -> HistoryError:
         if next(self._all, None) is not None:
             return HistoryError(self._line, f"more than {MOST_VALUES:,} values in one event")
-        return HistoryError(self._line, f"the text ends where {lacking} is missing")
+        return HistoryError(self._line, f"expected {lacking} before the end of the input")
 
     def _value(self, token: str, closing: str, depth: int) -> Any:
         """The element that begins with this token, read to its end; _NOTHING for line ends, comments and what `#_`
@@ -252,7 +252,7 @@ class _Reader:
         if token[-1] != closing:
             raise HistoryError(self._line, f"{token[-1]} where {closing} belongs")
         if len(token) > MOST_EVENT_BYTES:
-            raise HistoryError(self._line, f"an event of more than {MOST_EVENT_BYTES >> 20} MB")
+            raise HistoryError(self._line, f"the event exceeds {MOST_EVENT_BYTES >> 20} MB")
         self._atoms.line = self._line
         return [*map(self._atoms.__getitem__, token[1:-1].replace(",", " ").split())]
 
@@ -307,7 +307,7 @@ class _Reader:
             try:
                 return text.encode("utf-16", "surrogatepass").decode("utf-16")
             except UnicodeDecodeError:
-                raise HistoryError(self._line, "half of a surrogate pair: no character") from None
+                raise HistoryError(self._line, "an unpaired surrogate in a string") from None
         return text
 
 

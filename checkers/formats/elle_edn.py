@@ -1,84 +1,69 @@
-"""Histories of transactions as Elle reads them: EDN maps with :type and :value, and perhaps :process, :index, :time and
-:error; a value is a list of micro-operations, [:append k v] and [:r k [v ...]], or [:w k v] and [:r k v].
+"""Reads Elle's transaction histories, whose values are lists of [:append k v], [:w k v] and [:r k v].
 
-Elle accepts histories with only completions. Then all that is known about the start of a transaction is that its
-process had ended the previous one; the file's order is the order in which they ended. So it is invoked right after the
-previous completion, or at the beginning. If no event has a process, only the values say anything: all are invoked at
-the beginning. Whatever its :f is, a transaction is recognized by its value.
+Elle accepts histories with completions only. A transaction is then taken to start as soon as its process has completed
+the previous one. If there are no processes either, all transactions start at the beginning, so only their values
+constrain the order.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, Unpack
 
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.building import Builder, Line, in_order
-from raftstorm.checkers.formats.clients import refuse_grouped, with_processes
-from raftstorm.checkers.formats.maps import line_of, maps_of, shown
+from raftstorm.checkers.formats.clients import has_processes
+from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
+from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
+from raftstorm.checkers.formats.maps import Line, in_order, shown
 from raftstorm.checkers.formats.micro_operations import OF_ELLE, TRANSACTION, is_transaction, whole
 from raftstorm.checkers.history import History, HistoryError
 
 
-def read_elle_edn(data: bytes) -> History:
-    """Raises HistoryError."""
-    return elle_history([line_of(line, element, ("type",)) for line, element in maps_of(data)])
+def read_elle_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
+    return elle_history(edn_records(data, transcode_large(data), ("type",)), **options)
 
 
-def elle_history(lines: Sequence[Line]) -> History:
-    """Raises HistoryError."""
-    lines = [*map(_transaction, lines)]
-    clients = [line for line in lines if line.process != NEMESIS]
-    if any(line.type == "invoke" for line in clients):
-        lines = with_processes(lines)
-        refuse_grouped(lines)
-        return Builder().history(lines)
-    without = [line for line in clients if line.process is None]
-    if without and len(without) < len(clients):
-        raise HistoryError(without[0].line, "an event without :process, which others have")
-    refuse_grouped(lines)
-    return Builder().history([*_invoked(in_order(lines))])
+def elle_history(records: Sequence[Line], **options: Unpack[ReadOptions]) -> History:
+    if options.get("keyed"):
+        raise HistoryError(1, "Elle's transactions are never [key value] pairs: omit --keyed")
+    options["keyed"] = False
+    records = [*map(_transaction, in_order(records))]
+    if not any(record.type == "invoke" and record.process != NEMESIS for record in records):
+        records = [*_with_invocations(records)]
+    return history_of(records, **options)
 
 
-def _transaction(line: Line) -> Line:
-    if line.process == NEMESIS:
-        return line if line.f is not None else msgspec.structs.replace(line, f=NEMESIS)
-    value = line.value
+def _transaction(record: Line) -> Line:
+    if record.process == NEMESIS:
+        return record if record.f is not None else msgspec.structs.replace(record, f=NEMESIS)
+    value = record.value
     if value is not None:
         if value not in ([], ()) and not is_transaction(value, OF_ELLE):
-            raise HistoryError(line.line, f"{shown(value)} is not a list of [:append k v], [:r k v] or [:w k v]")
+            raise HistoryError(record.line, f"{shown(value)} is not a list of [:append k v], [:r k v] or [:w k v]")
         value = whole(value)
-    return msgspec.structs.replace(line, f=TRANSACTION, value=value)
+    return msgspec.structs.replace(record, f=TRANSACTION, value=value)
 
 
-def _invoked(completions: Sequence[Line]) -> Iterator[Line]:
-    """The completions, with an invocation for each."""
-    named = [
-        line if line.process is not None else msgspec.structs.replace(line, process=at)
-        for at, line in enumerate(completions)
-    ]
-    following: dict[Any, deque[Line]] = {}
-    for line in named:
-        if line.process != NEMESIS:
-            following.setdefault(_hashable(line), deque()).append(line)
-    for own in following.values():
-        yield _invocation(own.popleft())
-    for line in named:
-        yield msgspec.structs.replace(line, index=None)
-        if line.process != NEMESIS and (own := following[line.process]):
-            yield _invocation(own.popleft(), line.time)
+def _with_invocations(completions: Sequence[Line]) -> Iterator[Line]:
+    named = has_processes(completions)
+    pending: dict[str, deque[Line]] = {}
+    for at, record in enumerate(completions):
+        if record.process != NEMESIS:
+            record.process = record.process if named else at
+            pending.setdefault(repr(record.process), deque()).append(record)
+    start = min((each.time for each in completions if isinstance(each.time, int | float)), default=None)
+    for queue in pending.values():
+        yield _invocation(queue.popleft(), start)
+    for record in completions:
+        yield msgspec.structs.replace(record, index=None)
+        if record.process != NEMESIS and (queue := pending[repr(record.process)]):
+            yield _invocation(queue.popleft(), record.time)
 
 
-def _hashable(line: Line) -> Any:
-    if isinstance(line.process, list | dict):
-        raise HistoryError(line.line, f"process {shown(line.process)} is neither a number nor nemesis")
-    return line.process
-
-
-def _invocation(completion: Line, time: Any = 0) -> Line:
+def _invocation(completion: Line, time: Any) -> Line:
     value = completion.value
-    asked = None if value is None else [[*each[:2], None] if each[0] == "r" else each for each in value]
-    return Line(completion.line, completion.process, "invoke", TRANSACTION, asked, time=time)
+    request = None if value is None else [[*step[:2], None] if step[0] == "r" else step for step in value]
+    return Line(completion.line, completion.process, "invoke", TRANSACTION, request, completion.key, time=time)

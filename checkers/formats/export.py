@@ -64,10 +64,19 @@ def _line(history: History, event: Event, keyed: bool, mismatched: bool) -> byte
     fields = _fields(event, keyed, mismatched)
     if not history.timed:
         del fields["time"]
+    elif history.conflicting_times:
+        fields["time"] = history.conflicting_times[event.index]
+    if history.ambiguous_nil:
+        fields["value"] = _with_bare_nil(fields["value"])
     try:
         return edn({Keyword(name): value for name, value in fields.items()}).encode()
     except (UnicodeEncodeError, TypeError) as error:
         raise HistoryError(history.line_of(event.index), f"a value that EDN cannot hold: {error}") from None
+
+
+def _with_bare_nil(value: Any) -> Any:
+    """Undoes the spelling :nil, which would settle a question that the original file left open."""
+    return [*map(_with_bare_nil, value)] if isinstance(value, list) else None if value is NOTHING else value
 
 
 def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
@@ -87,6 +96,8 @@ def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
         fields["independent/key"] = False
     if event.read is not None:
         fields["read"] = _name(event.read)
+    if event.final:
+        fields["final?"] = True
     if f != event.f:
         fields["cas"] = event.value
     for name in ("error", "node", "evidence"):
@@ -137,7 +148,7 @@ def _name(text: str) -> str:
 def edn(value: Any, depth: int = 0) -> str:
     """A JSON value, or one with keywords, as EDN text. Raises TypeError for what is neither."""
     if depth > MOST_NESTED:
-        raise TypeError(f"more than {MOST_NESTED} brackets inside each other")
+        raise TypeError(f"brackets are nested more than {MOST_NESTED} deep")
     if value is None or isinstance(value, bool):
         return {None: "nil", True: "true", False: "false"}[value]
     if isinstance(value, Keyword):

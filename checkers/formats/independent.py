@@ -22,14 +22,15 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
-from raftstorm.checkers.formats.building import Line, in_order
 from raftstorm.checkers.formats.edn import KeyAndValue
-from raftstorm.checkers.formats.maps import shown
+from raftstorm.checkers.formats.maps import Line, in_order, shown
 from raftstorm.checkers.formats.micro_operations import is_transaction
 from raftstorm.checkers.history import HistoryError
 
-INVOKED_WITH_NOTHING: Final = frozenset(("read", "get", "dequeue", "drain", "pop", "acquire", "release", "generate"))
-HOW_TO_SAY: Final = "say with --keyed or --no-keys whether values are [key value]"
+INVOKED_WITH_NOTHING: Final = frozenset(
+    ("read", "final-read", "get", "dequeue", "drain", "pop", "acquire", "release", "generate")
+)
+HOW_TO_SAY: Final = "pass --keyed or --no-keys to specify whether values are [key value]"
 
 
 def with_keys(lines: Sequence[Line], keyed: bool | None = None) -> Sequence[Line]:
@@ -37,6 +38,10 @@ def with_keys(lines: Sequence[Line], keyed: bool | None = None) -> Sequence[Line
     decide. Raises HistoryError if they leave it open, or if most are pairs and some are not."""
     if keyed is False:
         return lines
+    if _keys_in_maps(lines, keyed):
+        return [*map(_split_map, lines)]
+    if keyed and (own := next((line for line in lines if line.key is not None), None)):
+        raise HistoryError(own.line, "the event already has a 'key' field: omit --keyed")
     if keyed is None:
         if any(map(_is_said_to_be_pair, lines)):
             return [*_apart(in_order(lines), only_said=True)]
@@ -45,9 +50,32 @@ def with_keys(lines: Sequence[Line], keyed: bool | None = None) -> Sequence[Line
     return [*_apart(in_order(lines))]
 
 
+def _keys_in_maps(lines: Sequence[Line], keyed: bool | None) -> bool:
+    """Returns True if all arguments have the form {:key k, :value v}, and reads take one too."""
+    read = bool(keyed)
+    for line in lines:
+        if line.type == "invoke" and line.process != NEMESIS:
+            if line.key is not None or not _is_keyed_map(line.value):
+                return False
+            read = read or line.f in INVOKED_WITH_NOTHING
+    return read
+
+
+def _is_keyed_map(value: Any) -> bool:
+    return isinstance(value, dict) and "key" in value and value.keys() <= {"key", "value"}
+
+
+def _split_map(line: Line) -> Line:
+    if line.process == NEMESIS or not _is_keyed_map(line.value):
+        return line
+    return msgspec.structs.replace(line, key=line.value["key"], value=line.value.get("value"))
+
+
 def are_keyed(lines: Sequence[Line]) -> bool:
     """Decides by the events. Raises HistoryError if they leave it open."""
     invoked = [line for line in lines if line.type == "invoke" and line.process != NEMESIS]
+    if not any(_is_pair(line.value) for line in invoked):
+        return False
     if any(line.pair_key is False or line.key is not None for line in invoked):
         return False
     if any(map(speaks_for_keys, invoked)):
@@ -71,7 +99,7 @@ def _swaps_tell(done: Sequence[Line]) -> bool:
     are_keys = begins <= {repr(line.value[0]) for line in writes}
     are_values = begins <= {repr(line.value) for line in writes} | {repr(line.value[1]) for line in swaps}
     if len(changes) < len(done) or (swaps and are_keys == are_values):
-        raise HistoryError(done[0].line, f"the events leave open what {shown(done[0].value)} is: {HOW_TO_SAY}")
+        raise HistoryError(done[0].line, f"{shown(done[0].value)} is ambiguous: {HOW_TO_SAY}")
     return bool(swaps) and are_keys
 
 
@@ -143,7 +171,7 @@ def _of(line: Line, keys: dict[int | str, Any], process: int | str, paired: bool
 
 
 def _no_pair(line: Line) -> HistoryError:
-    return HistoryError(line.line, f"{shown(line.value)} is not [key value], as others are: {HOW_TO_SAY}")
+    return HistoryError(line.line, f"{shown(line.value)} is not a [key value] pair like the others: {HOW_TO_SAY}")
 
 
 def _is_said_to_be_pair(line: Line) -> bool:

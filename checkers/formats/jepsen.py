@@ -1,20 +1,37 @@
-"""Jepsen's histories, in any notation: from their lines to a history of ours."""
+"""The normalization steps that all formats share, so that the same events always give the same history."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TypedDict, Unpack
 
-from raftstorm.checkers.formats.building import Builder, Line
-from raftstorm.checkers.formats.clients import refuse_grouped, with_processes
+from raftstorm.checkers.formats.building import Builder
+from raftstorm.checkers.formats.clients import number_processes, with_processes
 from raftstorm.checkers.formats.independent import with_keys
+from raftstorm.checkers.formats.maps import Line, in_order
 from raftstorm.checkers.formats.micro_operations import with_transactions
 from raftstorm.checkers.history import History
+from raftstorm.checkers.nil_reads import apply_nil_meaning
 
 
-def history_of(lines: Sequence[Line], *, nil_reads_say_nothing: bool = False, keyed: bool | None = None) -> History:
-    """Raises HistoryError. `nil_reads_say_nothing`: Knossos' meaning of an ok read of nil, a read whose value is not
-    known; its outcome becomes info. `keyed`: whether values are [key value]; None: the events decide."""
-    lines = with_processes(lines)
-    refuse_grouped(lines)
-    lines = with_transactions(with_keys(lines, keyed))
-    return Builder(nil_reads_say_nothing=nil_reads_say_nothing).history(lines)
+class ReadOptions(TypedDict, total=False):
+    nil_reads_say_nothing: bool | None
+    """True if a read of nil has no recorded result, False if nil is a value. None leaves it to the file."""
+    keyed: bool | None
+    """Whether values are [key value] pairs. None infers it from the events."""
+    of_elle: bool
+    """False prevents transactions from being read with Elle's conventions."""
+    verbatim: bool
+    """For custom models: do not look for keys or transactions inside values."""
+
+
+def history_of(records: Sequence[Line], **options: Unpack[ReadOptions]) -> History:
+    """Converts a file's records to a history. Raises HistoryError."""
+    records = with_processes(in_order(records))
+    remark = number_processes(records)
+    if options.get("verbatim"):
+        records = with_keys(records, bool(options.get("keyed")))
+    else:
+        records = with_transactions(with_keys(records, options.get("keyed")))
+    history = Builder(verbatim=options.get("verbatim", False)).history(records).with_remark(remark)
+    return apply_nil_meaning(history, options.get("nil_reads_say_nothing"))

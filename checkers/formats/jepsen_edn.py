@@ -1,14 +1,31 @@
-"""EDN histories as Jepsen and Knossos keep them: maps with :process, :type, :f and :value, and perhaps :key, :error,
-:index and :time."""
+"""Reads the history.edn files of Jepsen, Maelstrom and Knossos."""
 
 from __future__ import annotations
 
-from raftstorm.checkers.formats.jepsen import history_of
-from raftstorm.checkers.formats.maps import line_of, maps_of
+import re
+from collections.abc import Sequence
+from typing import Final, Unpack
+
+from raftstorm.checkers.formats.building import READ_MODES
+from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
+from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
+from raftstorm.checkers.formats.raftstorm import decode_standard_lines
 from raftstorm.checkers.history import History
 
+_EXPLICIT_NIL: Final = re.compile(rb":nil[\s,\]}]")
 
-def read_jepsen_edn(data: bytes, *, nil_reads_say_nothing: bool = False, keyed: bool | None = None) -> History:
-    """Raises HistoryError. For the rest see history_of in jepsen.py."""
-    lines = [line_of(line, element, ("type", "f")) for line, element in maps_of(data)]
-    return history_of(lines, nil_reads_say_nothing=nil_reads_say_nothing, keyed=keyed)
+
+def read_jepsen_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
+    return read_edn_events(data, ("type", "f"), **options)
+
+
+def read_edn_events(data: bytes, needed: Sequence[str], **options: Unpack[ReadOptions]) -> History:
+    """Raises HistoryError. A file that spells null as :nil, as export.py does, declares it to be a value."""
+    if options.get("nil_reads_say_nothing") is None and _EXPLICIT_NIL.search(data):
+        options["nil_reads_say_nothing"] = False
+    json_lines = transcode_large(data)
+    if json_lines is not None:
+        history = decode_standard_lines(json_lines, **options)
+        if history is not None and READ_MODES.issuperset(history.read_modes):
+            return history
+    return history_of(edn_records(data, json_lines, needed), **options)

@@ -17,13 +17,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, Unpack
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.building import Line
 from raftstorm.checkers.formats.edn import read_all
-from raftstorm.checkers.formats.jepsen import history_of
-from raftstorm.checkers.formats.maps import shown
+from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
+from raftstorm.checkers.formats.maps import Line, shown
 from raftstorm.checkers.formats.text import decoded
 from raftstorm.checkers.history import History, HistoryError
 
@@ -42,16 +41,19 @@ def logged(text: str) -> bool:
     return _EVENT.match(text.lstrip()) is not None or next(_of_log(text.split("\n")), None) is not None
 
 
-def read_jepsen_log(data: bytes, *, nil_reads_say_nothing: bool = False, keyed: bool | None = None) -> History:
+def read_jepsen_log(data: bytes, **options: Unpack[ReadOptions]) -> History:
     """Raises HistoryError. A file without any such line is not a history."""
     lines = decoded(data).split("\n")
-    found = [*(_of_log(lines) if not _EVENT.match(next(filter(str.strip, lines))) else _alone(lines))]
+    found = [*(_of_log(lines) if not _EVENT.match(next(filter(str.strip, lines)).lstrip()) else _alone(lines))]
     if not found:
         raise HistoryError(1, f"no line of the form 'INFO  jepsen.util - {FORM}'")
+    for number in range(found[0][0], found[-1][0]):
+        if "Running test" in lines[number] and "jepsen.core" in lines[number]:
+            raise HistoryError(number + 1, "a second test starts here: check each test's part of the log separately")
     events = [_event(number, rest) for number, rest in found]
     if found[-1][0] == len(lines) and not _WHOLE.search(found[-1][1]):
-        raise HistoryError(len(lines), "the last line does not end, so its value may be cut: end it, if it is whole")
-    return history_of(events, nil_reads_say_nothing=nil_reads_say_nothing, keyed=keyed)
+        raise HistoryError(len(lines), "the last line may be truncated: add a newline if it is complete")
+    return history_of(events, **options)
 
 
 def _of_log(lines: list[str]) -> Iterator[tuple[int, str]]:
@@ -77,8 +79,8 @@ def _of_json(line: str) -> str:
 def _alone(lines: list[str]) -> Iterator[tuple[int, str]]:
     error = False
     for number, line in enumerate(lines, 1):
-        if _EVENT.match(line):
-            yield number, line.rstrip()
+        if _EVENT.match(line.lstrip(" ")):
+            yield number, line.strip()
             error = line.count("\t") > 3
         elif line.strip() and not error:
             raise HistoryError(number, f"{shown(line)} is not '{FORM}'")

@@ -1,36 +1,84 @@
-"""What the EDN formats share: a history consists of maps, in one vector or list, or one after another."""
+"""Records: events as a file spells them, before validation."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.formats.building import Line
-from raftstorm.checkers.formats.edn import elements_of
-from raftstorm.checkers.formats.text import decoded
+import msgspec
+
 from raftstorm.checkers.history import HistoryError
 
 FIELDS: Final = ("process", "type", "f", "value", "key", "error", "index", "time", "read", "independent/key")
-"""The fields of Line, in its order, by their names in EDN maps."""
+"""The names in a file of Record's fields, in the same order."""
+_FIELD_SET: Final = frozenset(FIELDS)
+SYNONYMS: Final = {"process": ("client", "client_id", "thread"), "f": ("op", "operation"), "time": ("timestamp", "ts")}
+RESPONSE_FIELDS: Final = ("result", "output", "response")
+SUCCESS_FIELDS: Final = ("ok", "ok?", "success", "success?", "succeeded", "swapped", "applied")
+"""Flags that, when false, mean that a completed operation had no effect."""
+NATIVE_FIELDS: Final = {"node": str, "log_index": int, "min_index": int, "session": str, "fault": str}
+INTERPRETED: Final = frozenset((*RESPONSE_FIELDS, *SUCCESS_FIELDS, "input", "final?", "independent/key"))
+"""The fields that affect the verdict but are not fields of Event."""
+_RECOGNIZED: Final = INTERPRETED | {*NATIVE_FIELDS, "actual", "final", "evidence", "exception", "cas"}
 
 
-def maps_of(data: bytes) -> Iterator[tuple[int, dict[Any, Any]]]:
-    """Each map with the line on which it begins. Raises HistoryError."""
-    for line, element in elements_of(decoded(data)):
-        if not isinstance(element, dict):
-            raise HistoryError(line, f"{shown(element)} is not a map")
-        yield line, element
+class Line(msgspec.Struct, gc=False):
+    """One event of a file. Values may still have EDN types."""
+
+    line: int
+    process: Any
+    type: Any
+    f: Any
+    value: Any = None
+    key: Any = None
+    error: Any = None
+    index: Any = None
+    time: Any = None
+    read: Any = None
+    pair_key: Any = None
+    """The key of a [key value] pair as export.py marks it, or False if the value only looks like such a pair."""
+    extra: dict[Any, Any] | None = None
+    """All other fields."""
 
 
-def line_of(line: int, element: dict[Any, Any], needed: Sequence[str]) -> Line:
-    """Raises HistoryError for a map that lacks what is `needed`."""
-    missing = [f":{name}" for name in needed if name not in element]
-    if missing:
-        raise HistoryError(line, f"an event without {' and '.join(missing)}")
-    return Line(line, *map(element.get, FIELDS))
+def line_of(line: int, element: Any, needed: Sequence[str]) -> Line:
+    """Converts an EDN map or JSON object. Raises HistoryError if it lacks a `needed` field."""
+    if not isinstance(element, dict):
+        raise HistoryError(line, f"{shown(element)} is not a map")
+    record = Line(line, *map(element.get, FIELDS))
+    if not _FIELD_SET.issuperset(element):
+        record.extra = extra = {name: value for name, value in element.items() if name not in _FIELD_SET}
+        for name, synonyms in SYNONYMS.items():
+            if name not in element and (synonym := next(filter(extra.__contains__, synonyms), None)):
+                element[name] = extra.pop(synonym)
+                setattr(record, name, element[name])
+        if record.value is None and record.type in ("invoke", ":invoke"):
+            record.value = extra.pop("input", None)
+    for name in needed:
+        if name not in element:
+            raise HistoryError(line, f"the event has no {name!r} field")
+    return record
+
+
+def in_order(records: Sequence[Line]) -> Sequence[Line]:
+    """Sorts the records by index if each has a distinct one."""
+    indexes = [record.index for record in records]
+    if {*map(type, indexes)} != {int} or indexes == sorted(indexes) or len(set(indexes)) != len(indexes):
+        return records
+    return sorted(records, key=lambda record: record.index)
+
+
+def unused_fields(names: Collection[Any]) -> str:
+    """Lists the extra fields that no reader interprets."""
+    return ", ".join(sorted(shown(name) for name in names if name not in _RECOGNIZED)[:10])
+
+
+def unused_fields_remark(names: Collection[Any]) -> str:
+    unused = unused_fields(names)
+    return f"These fields were not used: {unused}." if unused else ""
 
 
 def shown(value: Any) -> str:
-    """For sentences: long text is shortened."""
+    """Returns a repr short enough for an error message."""
     text = repr(value)
     return text if len(text) <= 60 else f"{text[:60]}..."

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.building import Line
+from raftstorm.checkers.formats.maps import Line
 from raftstorm.checkers.formats.values import as_json, as_text
 
 OF_ELLE: Final = ("append", "r", "w")
@@ -40,6 +40,9 @@ def with_transactions(lines: Sequence[Line]) -> Sequence[Line]:
     first = next((line for line in lines if line.process != NEMESIS and line.value is not None), None)
     if first is None or not is_transaction(first.value):
         return lines
+    invoked = (line for line in lines if line.type == "invoke" and line.process != NEMESIS and line.value)
+    if not all(line.f == TRANSACTION or is_transaction(line.value) for line in invoked):
+        return lines  # transactions are only one of several workloads
     return [line if line.process == NEMESIS else _transaction(line) for line in lines]
 
 

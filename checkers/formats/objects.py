@@ -1,88 +1,105 @@
-"""JSON objects with their positions: in one array, one after another, on one line each or spread over many."""
+"""Parses a sequence of JSON objects with their line numbers: JSON lines, one array, or concatenated objects."""
 
 from __future__ import annotations
 
+import io
 import json
-import math
 import re
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple, NoReturn
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
 
 from raftstorm.checkers.formats.edn import MOST_NESTED
 from raftstorm.checkers.formats.maps import shown
-from raftstorm.checkers.formats.text import MOST_EVENT_BYTES
+from raftstorm.checkers.formats.text import MOST_EVENT_BYTES, decoded
 from raftstorm.checkers.history import HistoryError
 
-_BETWEEN: Final = re.compile(r"[\s,]*")
-_TYPE: Final = '"type"'
+_SEPARATOR: Final = re.compile(r"[\s,]*")
+_FIELD_NAME: Final = re.compile(r'"[^"\n]{0,100}"')
+_decode: Final = msgspec.json.Decoder().decode
+_find_end: Final = json.JSONDecoder().raw_decode
+"""msgspec cannot stop after one value, so the standard library finds where each ends."""
 
 
-class JsonObject(NamedTuple):
-    line: int
-    text: str
-    value: dict[str, Any]
+def is_json_lines(data: bytes) -> bool:
+    return re.match(rb"(?:\xef\xbb\xbf)?\s*\{[ \t]*[^\s]", data) is not None
 
 
-def _refused(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is not a number")
+def parse_objects(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yields each object with the line on which it starts. Raises HistoryError."""
+    parsed = 0
+    for line, text in enumerate(io.BytesIO(data), 1):
+        if text.isspace():
+            continue
+        try:
+            value = _decode(text) if len(text) <= MOST_EVENT_BYTES and not text.startswith(b"[") else None
+        except (ValueError, RecursionError):
+            value = None
+        if not isinstance(value, dict):
+            yield from islice(_parse_any_layout(decoded(data)), parsed, None)
+            return
+        if len(text) > 2 * MOST_NESTED:
+            reject_deep(line, value)
+        parsed += 1
+        yield line, value
 
 
-def _float(digits: str) -> float:
-    number = float(digits)
-    return number if math.isfinite(number) else _refused(digits)
-
-
-_decode: Final = json.JSONDecoder(parse_constant=_refused, parse_float=_float).raw_decode
-
-
-def objects_of(text: str) -> Iterator[JsonObject]:
-    """Raises HistoryError."""
+def _parse_any_layout(text: str) -> Iterator[tuple[int, dict[str, Any]]]:
     at = _skip(text, 0)
     in_array = text.startswith("[", at)
     at = _skip(text, at + in_array)
     line = 1 + text.count("\n", 0, at)
+    first_field = _FIELD_NAME.search(text)
     while at < len(text) and not (in_array and text[at] == "]"):
-        value, end = _object(text, at, line)
-        yield JsonObject(line, text[at:end], value)
+        _reject_long(text, at, line, first_field[0] if first_field else '"')
+        value, end = _parse_object(text, at, line)
+        yield line, value
         following = _skip(text, end)
         line += text.count("\n", at, following)
         at = following
     if in_array and at == len(text):
-        raise HistoryError(line, "the text ends where ] is missing")
+        raise HistoryError(line, "expected ] before the end of the input")
     if in_array and _skip(text, at + 1) < len(text):
-        raise HistoryError(line, "something follows after the end of the array")
+        raise HistoryError(line, "unexpected text after the end of the array")
 
 
 def _skip(text: str, at: int) -> int:
-    match = _BETWEEN.match(text, at)
+    match = _SEPARATOR.match(text, at)
     assert match is not None
     return match.end()
 
 
-def _object(text: str, at: int, line: int) -> tuple[dict[str, Any], int]:
-    _refuse_long(text, at, line)
+def _parse_object(text: str, at: int, line: int) -> tuple[dict[str, Any], int]:
     try:
-        value, end = _decode(text, at)
+        _, end = _find_end(text, at)
+        value = _decode(text[at:end])  # rejects NaN, infinities and lone surrogates
     except json.JSONDecodeError as error:
         raise HistoryError(text.count("\n", 0, error.pos) + 1, f"not JSON: {error.msg}") from None
     except RecursionError:
-        raise HistoryError(line, "too many brackets inside each other") from None
+        raise HistoryError(line, f"brackets are nested more than {MOST_NESTED} deep") from None
     except ValueError as error:
         raise HistoryError(line, f"not JSON: {error}") from None
     if not isinstance(value, dict):
         raise HistoryError(line, f"{shown(value)} is not an event")
-    if text.count("[", at, end) + text.count("{", at, end) > MOST_NESTED and too_deep(value):
-        raise HistoryError(line, f"more than {MOST_NESTED} brackets inside each other")
+    if text.count("[", at, end) + text.count("{", at, end) > MOST_NESTED:
+        reject_deep(line, value)
     return value, end
 
 
-def too_deep(value: Any, most: int = MOST_NESTED) -> bool:
-    members = value.values() if isinstance(value, dict) else value
-    return most == 0 or any(too_deep(each, most - 1) for each in members if isinstance(each, list | dict))
+def reject_deep(line: int, value: list[Any] | dict[str, Any], depth: int = 0) -> None:
+    """Raises HistoryError if a value is nested deeply enough to overflow the stack of later steps."""
+    if depth == MOST_NESTED:
+        raise HistoryError(line, f"brackets are nested more than {MOST_NESTED} deep")
+    for item in value.values() if isinstance(value, dict) else value:
+        if isinstance(item, list | dict):
+            reject_deep(line, item, depth + 1)
 
 
-def _refuse_long(text: str, at: int, line: int) -> None:
-    """Before a parser creates millions of values: every event has a type, so the next one's cannot be far."""
-    following = text.find(_TYPE, text.find(_TYPE, at, at + MOST_EVENT_BYTES) + 1, at + 2 * MOST_EVENT_BYTES)
-    if following < 0 and len(text) - at > 2 * MOST_EVENT_BYTES:
-        raise HistoryError(line, f"an event of more than {MOST_EVENT_BYTES >> 20} MB")
+def _reject_long(text: str, at: int, line: int, field: str) -> None:
+    """Rejects a huge object before parsing it. Records share their fields, so the next one's must follow soon."""
+    if len(text) - at > 2 * MOST_EVENT_BYTES:
+        own = max(at, text.find(field, at, at + MOST_EVENT_BYTES))
+        if text.find(field, own + 1, at + 2 * MOST_EVENT_BYTES) < 0:
+            raise HistoryError(line, f"the event exceeds {MOST_EVENT_BYTES >> 20} MB")

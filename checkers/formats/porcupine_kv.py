@@ -1,24 +1,18 @@
-"""Key-value histories as Porcupine's tests keep them: EDN maps with :process, :type, :f, :key and :value, one a line;
-the operations are get, put and append."""
+"""Reads the key-value histories of Porcupine's tests: EDN maps with :process, :type, :f, :key and :value."""
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Unpack
 
-from raftstorm.checkers.formats.building import Builder, Line
-from raftstorm.checkers.formats.maps import line_of, maps_of
+from raftstorm.checkers.formats.jepsen import ReadOptions
+from raftstorm.checkers.formats.jepsen_edn import read_edn_events
 from raftstorm.checkers.history import History, HistoryError
 
-FUNCTIONS: Final = ("get", "put", "append")
+FUNCTIONS: Final = ("get", "put", "append", "delete")
 
 
-def read_porcupine_kv(data: bytes) -> History:
-    """Raises HistoryError."""
-    needed = ("process", "type", "f", "key")
-    return Builder().history([_checked(line_of(line, element, needed)) for line, element in maps_of(data)])
-
-
-def _checked(line: Line) -> Line:
-    if line.f not in FUNCTIONS:
-        raise HistoryError(line.line, f"{line.f!r} is not one of {', '.join(FUNCTIONS)}")
-    return line
+def read_porcupine_kv(data: bytes, **options: Unpack[ReadOptions]) -> History:
+    history = read_edn_events(data, ("process", "type", "f"), **options)
+    if (first := history.operations[0]).key is None:
+        raise HistoryError(history.line_of(first.invoked), "the event has no 'key' field")
+    return history

@@ -10,6 +10,7 @@ from __future__ import annotations
 import codecs
 import gzip
 import io
+import re
 import zlib
 from typing import Final
 
@@ -30,7 +31,14 @@ _MARKS: Final = (
     (b"\xff\xfe", "utf-16"),
     (b"\xfe\xff", "utf-16"),
 )
-_OTHER_FILE: Final = "no text; of what Jepsen stores (test.jepsen, test.fressian), take history.edn beside it"
+_CI_PREFIX: Final = re.compile(
+    rb"^(?:[^\t\n]*\t[^\t\n]*\t)?(?:\xef\xbb\xbf)?"
+    rb"\[?(?:\d{4}-\d\d-\d\d[T ])?\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?\]? ?",
+    re.MULTILINE,
+)
+"""A timestamp as GitHub Actions and Jenkins add it. `gh run view --log` also puts the job and the step before it."""
+_COLOR: Final = re.compile(rb"\x1b\[[0-9;]*m")
+_OTHER_FILE: Final = "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
 
 
 def opened(data: bytes) -> bytes:
@@ -38,7 +46,7 @@ def opened(data: bytes) -> bytes:
     if data.startswith(_GZIP):
         data = _unpacked(data)
     if len(data) > MOST_BYTES:
-        raise _too_much("it has")
+        raise _too_large("the file")
     if data.startswith(_JEPSEN):
         raise HistoryError(1, _OTHER_FILE)
     encoding = _encoding(data)
@@ -46,9 +54,19 @@ def opened(data: bytes) -> bytes:
         try:
             data = data.decode(encoding).encode()
         except UnicodeError:
-            raise HistoryError(1, f"it begins as {encoding.upper()}, but is damaged or cut") from None
+            raise HistoryError(1, f"the {encoding.upper()} text is corrupt or truncated") from None
     data = data.removeprefix(codecs.BOM_UTF8)
     return data.replace(b"\r", b"\n") if b"\n" not in data else data
+
+
+def strip_ci_prefixes(data: bytes) -> bytes:
+    """Removes the timestamps and colors that a CI system adds to every line of a log."""
+    return _COLOR.sub(b"", _CI_PREFIX.sub(b"", data)) if _CI_PREFIX.match(data[:1000]) else data
+
+
+def reject_large(data: bytes) -> None:
+    if len(data) > MOST_TEXT_BYTES:
+        raise HistoryError(1, f"the file exceeds {MOST_TEXT_BYTES >> 20} MB, the limit for all except history.jsonl")
 
 
 def _unpacked(data: bytes) -> bytes:
@@ -58,14 +76,14 @@ def _unpacked(data: bytes) -> bytes:
             while piece := packed.read(_PIECE):
                 unpacked.write(piece)
                 if unpacked.tell() > MOST_BYTES:
-                    raise _too_much("it unpacks to")
+                    raise _too_large("the decompressed file")
     except (EOFError, OSError, zlib.error):
-        raise HistoryError(1, "it is packed by gzip, but damaged or cut") from None
+        raise HistoryError(1, "the gzip data is corrupt or truncated") from None
     return unpacked.getvalue()
 
 
-def _too_much(begun: str) -> HistoryError:
-    return HistoryError(1, f"{begun} more than {MOST_BYTES >> 30} GiB, which is the most that is read")
+def _too_large(subject: str) -> HistoryError:
+    return HistoryError(1, f"{subject} exceeds the limit of {MOST_BYTES >> 30} GiB")
 
 
 def _encoding(data: bytes) -> str | None:
@@ -79,8 +97,7 @@ def _encoding(data: bytes) -> str | None:
 
 def decoded(data: bytes) -> str:
     """Raises HistoryError, with the line, if it is empty, not text, or too large."""
-    if len(data) > MOST_TEXT_BYTES:
-        raise HistoryError(1, f"it has more than {MOST_TEXT_BYTES >> 20} MB, the limit for all except history.jsonl")
+    reject_large(data)
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
@@ -89,6 +106,6 @@ def decoded(data: bytes) -> str:
         raise HistoryError(data.count(b"\n", 0, error.start) + 1, "not UTF-8") from None
     if (at := text.find("\0")) >= 0:
         raise HistoryError(text.count("\n", 0, at) + 1, "a NUL byte, so this is no text")
-    if not text.strip():
-        raise HistoryError(1, "there is nothing in it")
+    if not text or text.isspace():
+        raise HistoryError(1, "the file is empty")
     return text

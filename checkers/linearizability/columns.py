@@ -20,7 +20,7 @@ from raftstorm.checkers.columns import FAIL, INFO, NONE, OK, Column, Mask, Names
 from raftstorm.checkers.history import PENDING, READS
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Value
 from raftstorm.checkers.linearizability.whole_numbers import WholeNumbers
-from raftstorm.checkers.plain import ABSENT, ALONE
+from raftstorm.checkers.lines import ABSENT, ALONE
 
 WRITES: Final = ("write", "put")
 _PLAIN: Final = frozenset((int, str, type(None)))

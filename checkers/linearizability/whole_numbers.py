@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from raftstorm.checkers.columns import NONE, Column
-from raftstorm.checkers.plain import NULL
+from raftstorm.checkers.lines import NULL
 
 _OWN: Final = 2
 """Reserved numbers: 0 is the initial value's, 1 null's, unless that is the initial value."""

@@ -1,13 +1,13 @@
-"""`raftstorm check`, `raftstorm export` and `raftstorm report`: commands for recorded histories.
+"""The `check`, `export` and `report` commands.
 
-Modules that only some calls need are imported late: that takes many times as long as judging a short history.
+Modules that only some invocations need are imported late, because that takes longer than checking a short history.
 """
 
 from __future__ import annotations
 
 import math
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,7 @@ from raftstorm.checkers import library
 from raftstorm.checkers.formats import AUTO, READERS, read
 from raftstorm.checkers.formats.text import MOST_BYTES
 from raftstorm.checkers.history import History, HistoryError
+from raftstorm.checkers.times import ORDERS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
@@ -25,8 +26,9 @@ from raftstorm.harness.cli.waiting import waiting
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
 from raftstorm.harness.run.checking.history_file import JudgeOptions, judge_file
+from raftstorm.harness.run.checking.history_source import Source, history_files, read_source
 from raftstorm.results.errors import StoreError
-from raftstorm.results.store import RunFolder, find, write_atomically
+from raftstorm.results.store import RunFolder, find, is_run, write_atomically
 from raftstorm.results.summary import summary
 
 STANDARD_INPUT = "-"
@@ -42,23 +44,34 @@ def _seconds(context: click.Context, parameter: click.Parameter, value: float) -
 
 @click.command()
 @click.argument("path", metavar="PATH")
-@click.option("--model", help=f"What kind of object the operations used: {', '.join(library.MODELS)}.")
+@click.option(
+    "--model",
+    metavar="NAME|FILE.py",
+    help=f"The model to check against: {', '.join(library.MODELS)}, a Maelstrom workload, or a Python file with a "
+    "custom model.  [default: inferred]",
+)
 @click.option("--format", "format_", default=AUTO, help=f"auto, {', '.join(READERS)}.  [default: auto]")
-@click.option("--initial", help="The object's initial value, as JSON.  [default: the model's own]")
+@click.option("--initial", help="The object's initial value, as JSON.  [default: depends on the model]")
 @click.option(
     "--expect",
     metavar="LEVEL",
-    help="The consistency level that transactions must have.  [default: strict-serializable]",
+    help="The isolation level that transactions must satisfy.  [default: strict-serializable]",
 )
 @click.option(
     "--keyed/--no-keys",
     default=None,
-    help="Whether values are written as [key value].  [default: what the events suggest]",
+    help="Whether values are written as [key value].  [default: inferred]",
 )
 @click.option(
     "--nil-reads",
     type=click.Choice(["value", "nothing"]),
-    help="jepsen-edn, jepsen-json: an ok read of nil means the value nil, or nothing.  [default: as in Knossos' model]",
+    help="What a read of nil means: the object was empty (value), or the result was not recorded (nothing).  "
+    "[default: as the file declares; otherwise unknown if it matters]",
+)
+@click.option(
+    "--order",
+    type=click.Choice(ORDERS),
+    help="What to trust if timestamps contradict the order of the lines.  [default: both must give the same verdict]",
 )
 @click.option(
     "--time-limit",
@@ -71,11 +84,11 @@ def _seconds(context: click.Context, parameter: click.Parameter, value: float) -
 @click.option(
     "--jobs",
     type=click.IntRange(min=1),
-    help="Processes that judge keys in parallel.  [default: one per processor, if that is faster]",
+    help="Maximum number of processes that check keys in parallel.  [default: one per CPU for large histories]",
 )
 @checker_option
-@click.option("--explain", is_flag=True, help="Show the operations that contradict each other, and how they overlap.")
-@click.option("--out", type=click.Path(path_type=Path), help="Write a report to this file, as one HTML page.")
+@click.option("--explain", is_flag=True, help="Show each counterexample's operations on a timeline.")
+@click.option("--out", type=click.Path(path_type=Path), help="Write an HTML report to this file.")
 @results_option
 @json_option
 @debug_option
@@ -87,6 +100,7 @@ def check(
     expect: str | None,
     keyed: bool | None,
     nil_reads: str | None,
+    order: str | None,
     time_limit: float,
     jobs: int | None,
     checker: list[str] | None,
@@ -96,34 +110,35 @@ def check(
     as_json: bool,
     debug: bool,
 ) -> None:
-    """Judge a history: a stored run (its name or folder), a file of ours or of another tool, or - for standard input.
+    """Check a stored run, a history file, a Jepsen or Maelstrom store directory, or standard input (-).
 
     \b
-    raftstorm check latest                                     the newest stored run, judged by its workloads
+    raftstorm check latest                                     the newest stored run
     raftstorm check history.edn --model cas-register           a history from Jepsen
-    raftstorm check - --model list-append --json < elle.edn    the verdict as one JSON object
+    raftstorm check operations.csv --model my_model.py         against your own model
+    raftstorm check - --model list-append --json < elle.edn    print the verdict as JSON
     """
-    _need_model(model, {"--initial": initial, "--expect": expect, "--nil-reads": nil_reads})
-    asked = JudgeOptions(
+    options = JudgeOptions(
         model=model,
         format=format_,
         initial=library.DEFAULT if initial is None else _json(initial),
         expect=expect,
         keyed=keyed,
+        order=order,
         nil_reads_say_nothing=None if nil_reads is None else nil_reads == "nothing",
         time_limit_s=time_limit,
         jobs=jobs,
     )
-    with waiting("judging"):
-        verdict, history, report_path = _judge(path, asked, results, checker or [])
-    unwritten: StoreError | None = None
+    with waiting("checking"):
+        verdict, history, report_path = _check(path, options, results, checker or [])
+    write_error: StoreError | None = None
     if out is not None:
         from raftstorm.results.report import render_history
 
         try:
             report_path = render_history(out, verdict, history)
         except StoreError as error:
-            unwritten = error
+            write_error = error
     echo(summary(verdict, report_path), err=as_json)
     if explain and verdict["anomalies"]:
         from raftstorm.results.explain import explain as explained
@@ -131,60 +146,51 @@ def check(
         echo("\n" + explained(verdict, history), err=as_json)
     if as_json:
         echo_json(verdict)
-    if unwritten is not None:  # reported last, so that the verdict is not lost
-        raise unwritten
+    if write_error is not None:  # reported last, so that the verdict is not lost
+        raise write_error
     raise click.exceptions.Exit(EXIT_CODES[Verdict(verdict["verdict"])])
 
 
-def _need_model(model: str | None, given: Mapping[str, str | None]) -> None:
-    for option, value in given.items():
-        if model is None and value is not None:
-            raise BadInput(f"{option} only works together with --model.")
-
-
-def _judge(
-    path: str, asked: JudgeOptions, results: Path, checkers: Sequence[str]
+def _check(
+    path: str, options: JudgeOptions, results: Path, checkers: Sequence[str]
 ) -> tuple[dict[str, Any], History, Path | None]:
-    """A run that is judged by its workloads keeps the verdict; any other request leaves the run as it is."""
-    is_file = path == STANDARD_INPUT or Path(path).is_file()
-    if checkers and (is_file or asked.model is not None):
-        raise BadInput("--checker adds to the checkers of a run: give a run's name or folder, and no --model.")
-    if is_file:
-        verdict, history = judge_file(_name(path), _bytes(path), asked)
-        return verdict, history, None
-    if asked.model is not None and not Path(path).exists() and not (results / path).exists():
+    """Only checking a stored run without --model updates its verdict."""
+    is_file = _is_history(path)
+    if checkers and (is_file or options.model is not None):
+        raise BadInput("--checker applies only to a stored run, without --model.")
+    if not is_file and options.model is not None and not Path(path).exists() and not (results / path).exists():
         raise BadInput(f"There is no file {path}, and no run of that name in {results}.")
+    if is_file or options.model is not None:
+        source = _read(path, results)
+        return *judge_file(source.name, source.data, options, source.workload), None
     folder = find(results, path)
-    if asked.model is not None:
-        verdict, history = judge_file(str(folder.history_path), _bytes(str(folder.history_path)), asked)
-        return verdict, history, None
+    options.reject_model_options(stored_run=True)
     from raftstorm.harness.run.checking.stored_run import check_run
 
-    verdict = check_run(folder, time_limit_s=asked.time_limit_s, jobs=asked.jobs, checkers=checkers)
-    return verdict, _left(folder), folder.report_path
+    verdict = check_run(folder, time_limit_s=options.time_limit_s, jobs=options.jobs, checkers=checkers)
+    return verdict, _stored_history(folder), folder.report_path
 
 
-def _left(folder: RunFolder) -> History:
-    """The history to show; empty if it was lost or damaged, which the verdict mentions."""
+def _stored_history(folder: RunFolder) -> History:
+    """Returns an empty history if the file is missing or corrupt; the verdict reports that."""
     try:
         return folder.history()
     except (StoreError, HistoryError):
         return History([])
 
 
-def _name(path: str) -> str:
-    return "standard input" if path == STANDARD_INPUT else path
+def _is_history(path: str) -> bool:
+    """Returns True if the path names a standalone history rather than a stored run."""
+    return path == STANDARD_INPUT or (not is_run(Path(path)) and bool(history_files(Path(path))))
 
 
-def _bytes(path: str) -> bytes:
+def _read(path: str, results: Path) -> Source:
     try:
         if path == STANDARD_INPUT:
-            return sys.stdin.buffer.read()
-        if Path(path).stat().st_size > MOST_BYTES:  # before it fills the memory
-            raise BadInput(f"{path} is larger than {MOST_BYTES >> 30} GiB, the largest size that can be read.")
-        return Path(path).read_bytes()
+            return Source("standard input", sys.stdin.buffer.read(MOST_BYTES + 1))
+        return read_source(Path(path) if _is_history(path) else find(results, path).history_path)
     except OSError as error:
-        raise BadInput(f"{_name(path)} cannot be read: {error.strerror}.") from error
+        raise BadInput(f"{error.filename or path} cannot be read: {error.strerror}.") from error
 
 
 def _json(text: str) -> Any:
@@ -196,7 +202,7 @@ def _json(text: str) -> Any:
 
 @click.command()
 @click.argument("path", metavar="RUN|FILE")
-@click.option("--format", "format_", default=EXPORTED, show_default=True, help="What to write.")
+@click.option("--format", "format_", default=EXPORTED, show_default=True, help="The output format.")
 @click.option("--key", help="Write only the operations on this key, and leave the key out.")
 @click.option("--keyed/--no-keys", default=None, help="Whether values are written as [key value], as for check.")
 @click.option("--out", type=click.Path(path_type=Path), help="The file to write.  [default: standard output]")
@@ -208,17 +214,14 @@ def export(
     """Write a history in the format that Knossos and Elle read. `raftstorm docs checking` describes it."""
     if format_ != EXPORTED:
         raise BadInput(f"Histories cannot be written as {format_!r}, only as {EXPORTED}.")
-    if path != STANDARD_INPUT and not Path(path).is_file():
-        path = str(find(results, path).history_path)
+    source = _read(path, results)
     try:
-        history, _ = read(
-            _bytes(path), nil_reads_say_nothing=True, keyed=keyed
-        )  # of Knossos' own, where it comes back to it
+        history, _ = read(source.data, keyed=keyed)
         from raftstorm.checkers.formats.export import jepsen_edn
 
         data = b"".join(jepsen_edn(history, key=key))
     except HistoryError as error:
-        raise BadInput(f"{_name(path)} cannot be written as {format_}: {error}.") from error
+        raise BadInput(f"{source.name} cannot be written as {format_}: {error}.") from error
     if out is None:
         click.echo(data, nl=False)
     else:

@@ -68,7 +68,7 @@ def test_whether_a_cas_matched_is_not_guessed_where_every_member_is_filled_in() 
     """As a table written as lines has it: `actual` of every event is there, and null."""
     lines = GOOD.replace(b'"value":1', b'"value":1,"actual":null')
     assert len(decode(lines).events) == 3
-    with pytest.raises(HistoryError, match="line 2: `actual` is null as in every line"):
+    with pytest.raises(HistoryError, match="line 2: 'actual' is null on other events too"):
         decode(lines.replace(b'"write"', b'"cas"'))
 
 

@@ -51,7 +51,7 @@ def test_verdicts(model: str, rows: list[Row], initial: Any, verdict: str) -> No
     ("name", "sentence"),
     [
         ("cas-registr", "There is no model named 'cas-registr': did you mean 'cas-register'?"),
-        ("xyzzy", "There is no model named 'xyzzy': there are: "),
+        ("xyzzy", "There is no model named 'xyzzy': choose from "),
     ],
 )
 def test_no_such_model(name: str, sentence: str) -> None:
@@ -61,15 +61,15 @@ def test_no_such_model(name: str, sentence: str) -> None:
 
 
 def test_no_such_initial_value() -> None:
-    with pytest.raises(BadInitial, match="A kv cannot begin with null: its initial value is a string"):
+    with pytest.raises(BadInitial, match="The kv model cannot start with null: --initial must be a string"):
         check(history(), "kv", initial=None)
 
 
 @pytest.mark.parametrize(
     ("model", "row", "why"),
     [
-        ("register", ("cas", [1, 2], [1, 2]), "a register has no 'cas', but read, write"),
-        ("cas-register", ("cas", 1, 1), "a cas needs [expected, new], not 1 (judged as cas-register)"),
+        ("register", ("cas", [1, 2], [1, 2]), "the register model has no operation 'cas', only read, write"),
+        ("cas-register", ("cas", 1, 1), "a cas needs [expected, new], not 1 (checked as cas-register)"),
     ],
 )
 def test_an_operation_that_the_model_does_not_have(model: str, row: Row, why: str) -> None:
@@ -87,7 +87,7 @@ def test_no_time_is_unknown() -> None:
     assert "time" in str(result.reason)
 
 
-OF_READS = ("long-fork", "causal-reverse", "monotonic")
+OF_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast")
 """Models that compare reads with each other: without any, they say nothing."""
 
 
@@ -112,7 +112,7 @@ def test_where_nothing_succeeded_nothing_is_valid(row: library.Model, outcome: E
     ended = [] if outcome is None else [msgspec.structs.replace(invoke, index=1, type=outcome)]
     result = check(History([invoke, *ended]), row.name)
     assert result.verdict is Verdict.UNKNOWN
-    assert result.reason == "no operation is known to have succeeded, so there is nothing to hold against the model"
+    assert result.reason == "no operation is known to have succeeded, so there is nothing to check"
 
 
 @pytest.mark.parametrize(("mode", "verdict"), [(None, "invalid"), ("lease", "invalid"), ("stale", "valid")])

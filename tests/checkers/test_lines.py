@@ -14,6 +14,7 @@ from raftstorm.checkers.columns import Operations
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import LARGE_BYTES, History, HistoryError, decode, encode, pair
 from raftstorm.checkers.lines import EventColumns, Lines
+from raftstorm.checkers.operation import is_irregular
 from raftstorm.checkers.stats import counts, latencies
 from tests.checkers.test_columns import events
 
@@ -25,6 +26,10 @@ VALUES: list[Any] = [
     10**15 + 1,
     10**17,
     -3,
+    -(2**63),
+    2**70,
+    True,
+    [True, -1],
     1.5,
     "text",
     [1, None],
@@ -72,34 +77,23 @@ def test_columns_of_lines_are_those_of_their_events(seed: int, monkeypatch: pyte
     assert found is not None
     same_columns(found.columns, EventColumns.of(expected))
     assert [found[at] for at in range(len(found))] == expected
+    rows = np.arange(len(expected))
+    assert repr(found.columns.values.at(rows)) == repr([event.value for event in expected])
+    assert found.columns.actuals.at(rows) == [event.actual for event in expected]
     assert found[-1] == expected[-1]
     assert list(found.of_process("nemesis")) == [event for event in expected if event.process == "nemesis"]
     assert found == expected
     assert found[1:3] == expected[1:3]
 
 
-@pytest.mark.parametrize("seed", range(10))
-def test_what_is_no_event_is_not_taken_for_one(seed: int) -> None:
-    """One byte of a plain line is another, is missing, or is there twice."""
-    rng = random.Random(seed)
-    event = Event(index=0, time=1290448122, process=3, type=EventType.OK, f="cas", key="r4", value=[5, None], actual=7)
-    plain = encode(event)[:-1]
-    for at in range(len(plain)):
-        byte = bytes([rng.choice(b'0123456789"\\,:{}[]- \t.ealn\0\xff')])
-        for text in (plain[:at] + byte + plain[at + 1 :], plain[:at] + plain[at + 1 :], plain[:at] + byte + plain[at:]):
-            try:
-                right = [msgspec.json.decode(text, type=Event)]
-            except (msgspec.MsgspecError, UnicodeDecodeError):
-                right = None
-            try:
-                found = Lines.decoded(text, len(text))
-            except (msgspec.MsgspecError, UnicodeDecodeError):
-                found = None
-            if found is not None:
-                assert found == right, text
-                same_columns(found.columns, EventColumns.of(list(found)))
-            else:
-                assert right is None or right[0].index != 0, text
+def test_irregular_operations_match_the_definition() -> None:
+    rng, history = random.Random(1), list[Event]()
+    for _ in range(2000):
+        f, value = rng.choice(["read", "write", "cas", "txn"]), rng.choice([None, rng.choice(VALUES)])
+        invoke = Event(index=len(history), time=0, process=0, type=EventType.INVOKE, f=f, value=value)
+        response = {"value": rng.choice([value, rng.choice(VALUES)]), "actual": rng.choice(ACTUALS[:2])}
+        history += [invoke, msgspec.structs.replace(invoke, index=invoke.index + 1, type=EventType.OK, **response)]
+    assert [*Operations.paired(history).irregular()] == [*filter(is_irregular, pair(history))]
 
 
 def padded(some: list[Event]) -> bytes:

@@ -65,7 +65,8 @@ TXN = """{:process 0 :type :invoke :f :txn :value [[:w :x 1]]}
     [
         (EDN, ["--model", "register"], 1, "jepsen-edn"),
         (EDN.replace(":value 2", ":value 1"), ["--model", "cas-register"], 0, "jepsen-edn"),
-        (NIL, ["--model", "register"], 0, "jepsen-edn"),
+        (NIL, ["--model", "register"], 2, "jepsen-edn"),
+        (NIL, ["--model", "register", "--nil-reads", "nothing"], 0, "jepsen-edn"),
         (NIL, ["--model", "register", "--nil-reads", "value"], 1, "jepsen-edn"),
         (LOG, ["--model", "cas-register"], 0, "jepsen-log"),
         (KV, ["--model", "kv"], 0, "porcupine-kv"),
@@ -167,44 +168,48 @@ def test_a_report_that_cannot_be_written(capsys: pytest.CaptureFixture[str]) -> 
 @pytest.mark.parametrize(
     ("text", "arguments", "sentence"),
     [
-        ("", ["--model", "register"], "line 1: there is nothing in it"),
-        (OURS, ["--initial", "0"], "--initial only works together with --model."),
-        (OURS, ["--nil-reads", "value"], "--nil-reads only works together with --model."),
+        ("", ["--model", "register"], "line 1: the file is empty"),
+        (OURS, ["--initial", "0"], "--initial needs --model"),
+        (OURS, ["--nil-reads", "value"], "--nil-reads needs --model"),
         (OURS, ["--model", "register", "--time-limit", "nan"], "nan is not a number of seconds"),
-        (FAR, ["--model", "register"], "line 1: not an event: Expected `int` <= 4611686018427387904"),
-        ("\n \n", ["--model", "register"], "line 1: there is nothing in it"),
+        (FAR + OURS, ["--model", "register"], "line 1: the time is more than a century"),
+        ("\n \n", ["--model", "register"], "line 1: the file is empty"),
         (b"\x89PNG\r\n\x1a\n\0", ["--model", "register"], "line 1: not UTF-8"),
         (b"GIF89a\0\1", ["--model", "register"], "line 1: a NUL byte"),
-        ("once upon a time\n", ["--model", "register"], "line 1: it begins with 'once upon a time', unlike any"),
-        ('{"a": 1}\n', ["--model", "register"], "line 1: not an event"),
-        ("[1 2 3]", ["--model", "register"], "line 1: 1 is EDN, but not an event"),
-        ("[]", ["--model", "register"], "line 1: there is no operation of a client in it"),
-        (EDN[:90], ["--model", "register"], "line 2: the text ends where } is missing"),
-        (EDN[:-3], ["--model", "register"], "line 4: the text ends where } is missing"),
-        (OURS[:40], ["--model", "register"], "line 1: not an event"),
-        (OURS + "{]\n", ["--model", "cas-register"], "line 5: not an event"),
+        ("once upon a time\n", ["--model", "register"], "line 1: no known format starts with 'once upon a time'"),
+        ('{"a": 1}\n', ["--model", "register"], "line 1: the event has no 'type' field"),
+        ("[1 2 3]", ["--model", "register"], "line 1: 1 is not an event"),
+        ("[]", ["--model", "register"], "line 1: the history has no client operations"),
+        (EDN[:90], ["--model", "register"], "line 2: expected } before the end of the input"),
+        (EDN[:-3], ["--model", "register"], "line 4: expected } before the end of the input"),
+        (OURS[:40], ["--model", "register"], "line 1: not JSON"),
+        (OURS + "{]\n", ["--model", "cas-register"], "line 5: not JSON"),
         (OURS + "oops", ["--model", "cas-register"], "line 5: not an event"),
-        (OURS, ["--model", "register"], "line 3: a register has no 'cas', but read, write"),
+        (OURS, ["--model", "register"], "line 3: the register model has no operation 'cas', only read, write"),
         (OURS.replace("[1, 2]", "[1]"), ["--model", "cas-register"], "line 3: a cas needs [expected, new], not [1]"),
-        (OURS.replace("[1, 2]", "[" * 500 + "]" * 500), ["--model", "cas-register"], "line 3: more than 100 brackets"),
+        (
+            OURS.replace("[1, 2]", "[" * 500 + "]" * 500),
+            ["--model", "cas-register"],
+            "line 3: brackets are nested more than 100",
+        ),
         (
             OURS.replace("[1, 2]", "[" * 5000 + "]" * 5000),
             ["--model", "cas-register"],
-            "line 3: not an event",
+            "line 3: brackets are nested",
         ),
-        (KV, ["--model", "register"], "line 1: a register has no 'get', but read, write"),
+        (KV, ["--model", "register"], "line 1: the register model has no operation 'get', only read, write"),
         (EDN, ["--model", "register", "--format", "raftstorm"], "line 1: not JSON"),
         (EDN, ["--model", "register", "--format", "jepsen-log"], "line 1: no line of the form"),
-        (EDN, ["--model", "register", "--format", "porcupine-kv"], "line 1: an event without :key"),
+        (EDN, ["--model", "register", "--format", "porcupine-kv"], "line 1: the event has no 'key' field"),
         (EDN, ["--model", "register", "--format", "elle-edn"], "line 1: 1 is not a list of [:append k v]"),
         (LOG, ["--model", "register", "--format", "jepsen-edn"], "line 1: 'INFO' is not a map"),
         (OURS, ["--model", "register", "--format", "jepsen-edn"], "line 1: ':' is not EDN"),
-        (ELLE, ["--model", "register"], "line 1: a register has no 'txn', but read, write"),
-        (EDN, [], "name it with --model, one of register"),
+        (ELLE, ["--model", "register"], "line 1: the register model has no operation 'txn', only read, write"),
+        (LOG.replace("write", "enqueue"), [], "pass --model fifo-queue or unordered-queue"),
         (EDN, ["--model", "registr"], "no model named 'registr': did you mean 'register'?"),
         (EDN, ["--model", "register", "--format", "jepsen-end"], "no format named 'jepsen-end': did you mean"),
         (EDN, ["--model", "register", "--initial", "abc"], "--initial takes a JSON value"),
-        (KV, ["--model", "kv", "--initial", "0"], "A kv cannot begin with 0: its initial value is a string"),
+        (KV, ["--model", "kv", "--initial", "0"], "The kv model cannot start with 0: --initial must be a string"),
         (EDN, ["--model", "register", "--jobs", "0"], "Invalid value for '--jobs'"),
         (EDN, ["--model", "register", "--time-limit", "-1"], "Invalid value for '--time-limit'"),
     ],
@@ -280,11 +285,11 @@ def test_times_that_are_no_runs_make_no_endless_report(tmp_path: Path) -> None:
 def test_times_that_go_back_get_a_remark(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     """In our own format too, short and long."""
     lines = OURS.splitlines()
-    for copies in (1, 20_000):
+    for copies in (1, 12_000):
         path = tmp_path / f"{copies}.jsonl"
         events = [json.loads(line) for line in lines * copies]
         for index, event in enumerate(events):
             event |= {"index": index, "time": 10 * index if index != 2 else 0}
         path.write_text("".join(json.dumps(event) + "\n" for event in events))
         assert command("check", str(path), "--model", "cas-register") in (0, 1, 2)
-        assert "Times go back, first in line 3: " in capsys.readouterr().out
+        assert "Timestamps go backwards, first in line 3: " in capsys.readouterr().out

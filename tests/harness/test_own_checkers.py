@@ -71,7 +71,7 @@ def test_a_checker_can_be_added_to_a_stored_run(quick_reads: Any, capsys: pytest
     ("arguments", "sentence"),
     [
         ([*RUN, "--checker", "quick-read"], "There is no checker named 'quick-read': did you mean 'quick-reads'?"),
-        (["check", "history", "--checker", "quick-reads"], "--checker adds to the checkers of a run"),
+        (["check", "history", "--checker", "quick-reads"], "--checker applies only to a stored run"),
     ],
 )
 def test_unusable_checkers_are_rejected(

@@ -1,7 +1,7 @@
-"""Judges a history without a run: a file of ours or of another tool, without traces, logs or an experiment.
+"""Checks a standalone history file, which has no traces, logs or experiment.
 
-Any format can be judged by a model (checkers/library.py). Without a model, a history of ours is judged by the workload
-that each operation's key belongs to.
+Without --model, a history.jsonl whose operations all belong to known workloads is checked as after a run. For any other
+file, the model is inferred.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftstorm.checkers import library
-from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.formats import AUTO, UnknownFormat, read
+from raftstorm.checkers.formats import AUTO, UnknownFormat
 from raftstorm.checkers.history import History, HistoryError
-from raftstorm.checkers.judge import judge_one
-from raftstorm.checkers.library import BadInitial, UnknownLevel, UnknownModel
-from raftstorm.checkers.times import remark_on
+from raftstorm.checkers.library import BadOption, Model, UnknownModel
+from raftstorm.checkers.model_inference import infer_model
+from raftstorm.checkers.times import check_both_orders
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S, budgets
+from raftstorm.harness.run.checking.history_source import load_model
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.stored import with_causes
@@ -28,7 +28,7 @@ from raftstorm.results.text import encodable
 
 @dataclass(frozen=True, kw_only=True)
 class JudgeOptions:
-    """How to judge a history. All fields except the last two are as in checkers/library.py."""
+    """The options of `raftstorm check`. See checkers/library.py for their meaning."""
 
     model: str | None = None
     format: str = AUTO
@@ -36,85 +36,90 @@ class JudgeOptions:
     expect: str | None = None
     nil_reads_say_nothing: bool | None = None
     keyed: bool | None = None
+    order: str | None = None
     time_limit_s: float = TIME_LIMIT_S
     jobs: int | None = None
 
+    def reject_model_options(self, *, stored_run: bool = False) -> None:
+        """Raises BadInput for options that checking by workload would ignore."""
+        given = {
+            "--initial": self.initial is not library.DEFAULT,
+            "--expect": self.expect is not None,
+            "--nil-reads": self.nil_reads_say_nothing is not None,
+            "--format": stored_run and self.format not in (AUTO, "raftstorm"),
+            "--keyed": stored_run and self.keyed,
+            "--order": stored_run and self.order == "time",
+        }
+        for option in filter(given.get, given):
+            raise BadInput(f"{option} needs --model here: without it, the history is checked by its workloads.")
 
-def judge_file(source: str, data: bytes, asked: JudgeOptions) -> tuple[dict[str, Any], History]:
-    """The object that --json prints, and the history. `source` is the name of the data in messages.
 
-    Raises BadInput if the data are not a history, if the request names something that does not exist, and if the
-    history has operations that cannot be judged."""
+def judge_file(
+    source: str, data: bytes, options: JudgeOptions, workload: str | None = None
+) -> tuple[dict[str, Any], History]:
+    """Returns the object that --json prints, and the history. Raises BadInput.
+
+    `source` names the data in messages. `workload` is the Maelstrom workload that its path indicates."""
     began = time.monotonic()
     try:
-        history, format_ = _read(data, asked)
-        results = _by_workloads(source, history, asked) if asked.model is None else _by_model(history, asked)
-    except HistoryError as error:
-        raise BadInput(f"{source} cannot be judged: {error}.") from error
-    except (UnknownModel, UnknownFormat, UnknownLevel, BadInitial) as error:
-        raise BadInput(str(error)) from error
-    verdict = verdict_object(results, history, ())
-    _point_into_file(verdict, history)
-    return with_causes(verdict, Evidence.of(history)) | {
-        "source": encodable(source),
-        "format": format_,
-        "model": asked.model,
-        "algorithm": results[0].algorithm if asked.model is not None else None,
-        "seed": None,
-        "timed": history.timed,
-        "remark": history.remark or remark_on(history) or None,
-        "seconds": round(time.monotonic() - began, 3),
-    }, history
-
-
-def _read(data: bytes, asked: JudgeOptions) -> tuple[History, str]:
-    if asked.model is not None:
-        # A wrong request is reported before a long file is read.
-        library.checker_for(asked.model, initial=asked.initial, expect=asked.expect)
-        silent = asked.nil_reads_say_nothing
-        return library.load(data, asked.model, format=asked.format, nil_reads_say_nothing=silent, keyed=asked.keyed)
-    history, format_ = read(data, asked.format)
-    if format_ != "raftstorm":
-        raise BadInput(
-            f"A history in {format_} does not say what kind of object it is about: name it with --model, "
-            f"one of {', '.join(library.MODELS)}."
+        model = None if options.model is None else load_model(options.model)
+        if model is not None:  # report bad options before reading a large file
+            library.checker_for(model, initial=options.initial, expect=options.expect)
+        history, format_ = library.load(
+            data,
+            model,
+            format=options.format,
+            nil_reads_say_nothing=options.nil_reads_say_nothing,
+            keyed=options.keyed,
+            order=options.order,
         )
-    return history, format_
-
-
-def _by_workloads(source: str, history: History, asked: JudgeOptions) -> list[Result]:
-    from raftstorm.harness.run.checking.by_workload import (
-        check_by_workload,  # which takes all that a run's judging does
-    )
-
-    return check_by_workload(source, history, asked.time_limit_s, asked.jobs)
-
-
-def _by_model(history: History, asked: JudgeOptions) -> list[Result]:
-    """Judges by the model, and reads in weaker modes by what these promise."""
-    assert asked.model is not None
-    with budgets(asked.time_limit_s, len(history.operations), asked.jobs) as budget:
-
-        def judged(part: History) -> Result:
-            initial, expect, model = asked.initial, asked.expect, asked.model
-            assert model is not None
-            return library.check(part, model, initial=initial, expect=expect, budget=budget(), clock=time.monotonic)
-
-        if library.STRONG_READS.issuperset(history.read_modes):
-            return [judged(history)]
-        from raftstorm.checkers.read_modes import parted, weaker_reads  # which take all that grades reads
-
-        by_promise = parted(history, asked.model)
-        strong = judged(by_promise.strong)
-        if by_promise.weaker is None:
-            return [strong]
-        graded = weaker_reads(None if asked.initial is library.DEFAULT else asked.initial)
-        return [strong, judge_one(graded, Recording(by_promise.weaker), budget(), time.monotonic)]
-
-
-def _point_into_file(verdict: dict[str, Any], history: History) -> None:
-    """Anomalies name events by position; people look for lines."""
+        if model is None and not (format_ == "raftstorm" and _belongs_to_workloads(history)):
+            model = library.model_named(workload or infer_model(history))
+            library.validate_nil_reads(model, options.nil_reads_say_nothing)
+            origin = "the directory name" if workload else "the operations"
+            history = history.with_remark(f"Inferred --model {model.name} from {origin}.")
+        results = _check_by_workload(source, history, options) if model is None else _check(history, model, options)
+    except HistoryError as error:
+        raise BadInput(f"{source} cannot be checked: {error}.") from error
+    except (UnknownModel, UnknownFormat, BadOption) as error:
+        raise BadInput(str(error)) from error
+    history = history.with_remark(*(result.details.pop("remark", "") for result in results))
+    verdict = verdict_object(results, history, ())
     for anomaly in verdict["anomalies"]:
         anomaly["lines"] = [history.line_of(index) for index in anomaly["operations"]]
     if not history.timed:
         verdict["latencies"] = []
+    return with_causes(verdict, Evidence.of(history)) | {
+        "source": encodable(source),
+        "format": format_,
+        "model": None if model is None else encodable(model.name),
+        "algorithm": None if model is None else results[0].algorithm,
+        "seed": None,
+        "timed": history.timed,
+        "remark": history.remark or None,
+        "seconds": round(time.monotonic() - began, 3),
+    }, history
+
+
+def _check(history: History, model: Model, options: JudgeOptions) -> list[Result]:
+    with budgets(options.time_limit_s, len(history.operations), options.jobs) as budget:
+        return library.check_all(history, model, options.initial, options.expect, budget, time.monotonic)
+
+
+def _belongs_to_workloads(history: History) -> bool:
+    from raftstorm.harness import plugins
+
+    workloads = [plugins.load("workload", name) for name in plugins.names("workload")]
+    for op in history.operations:
+        if not workloads[0].owns(op):  # try the latest owner first
+            workloads.sort(key=lambda workload: not workload.owns(op))
+            if not workloads[0].owns(op):
+                return False
+    return True
+
+
+def _check_by_workload(source: str, history: History, options: JudgeOptions) -> list[Result]:
+    from raftstorm.harness.run.checking.by_workload import check_by_workload  # slow to import
+
+    options.reject_model_options()
+    return check_both_orders(history, lambda each: check_by_workload(source, each, options.time_limit_s, options.jobs))

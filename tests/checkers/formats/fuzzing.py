@@ -27,6 +27,10 @@ from raftstorm.checkers.history import History, HistoryError, decode, encode
 
 FORMATS: Final = (AUTO, *READERS)
 SEEDS: Final = (
+    b'process,f,key,value,start,end,status\n0,write,a,1,0,1.5,ok\nb,cas,a,"[1,2]",1,,info\n1,read,a,1,2,3,ok\n',
+    b'{"client": "a", "op": "write", "input": 1, "output": true, "start": "10:00:00", "end": "10:00:01"}\n',
+    b'[{"ClientId": 0, "Input": {"Op": 1, "Key": "k", "Value": "a"}, "Call": 0, "Output": {}, "Return": 9}]',
+    b'{"Input": {"Type": "range", "Range": {"Start": "k"}}, "Call": 0, "Output": {"Revision": 1}, "Return": 9}',
     b"""[{:process 0, :type :invoke, :f :read, :value nil, :time 5, :index 0}
  {:process 1, :type :invoke, :f :cas, :value [1 2], :time 6, :index 1}
  {:process 0, :type :ok, :f :read, :value 1, :time 7, :index 2}

@@ -58,14 +58,14 @@ def test_lines_of_elements() -> None:
 @pytest.mark.parametrize(
     ("text", "line", "why"),
     [
-        ("[1\n 2", 2, "the text ends where ] is missing"),
+        ("[1\n 2", 2, "expected ] before the end of the input"),
         ("[1\n 2)", 2, ") where ] belongs"),
         ("{:a\n 1 :b}", 1, "a map with a key that has no value"),
         ('"\nopen', 1, "'\"\\nopen' is not EDN"),
         ("1\n12ab", 2, "'12ab' is not EDN"),
-        ("[1]\n2", 2, "something follows after the end of the list"),
-        ("[" * 300, 1, "more than 100 brackets inside each other"),
-        ("1 #_", 1, "the text ends where an element is missing"),
+        ("[1]\n2", 2, "unexpected text after the end of the list"),
+        ("[" * 300, 1, "brackets are nested more than 100 deep"),
+        ("1 #_", 1, "expected an element before the end of the input"),
     ],
 )
 def test_bad_text(text: str, line: int, why: str) -> None:

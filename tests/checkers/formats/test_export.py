@@ -161,7 +161,7 @@ def test_transactions_come_back_as_they_were(seed: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("read_value", "verdict"), [("nil", "valid"), (":nil", "invalid"), ("1", "valid"), ("2", "invalid")]
+    ("read_value", "verdict"), [("nil", "unknown"), (":nil", "invalid"), ("1", "valid"), ("2", "invalid")]
 )
 def test_registers_of_knossos_in_one_transaction(read_value: str, verdict: str) -> None:
     text = f"""{{:process 0 :type :invoke :f :txn :value [[:write :x 1] [:write :y 1]]}}

@@ -89,11 +89,11 @@ def test_as_people_save_them(file: str, saved: Callable[[str], bytes]) -> None:
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"JEPSEN\0\0\0\1\0\0", "line 1: no text; of what Jepsen stores .* take history.edn beside it"),
-        (b"\xc0\xe6\xca\xf7history", "line 1: not UTF-8: no text; .* take history.edn beside it"),
+        (b"JEPSEN\0\0\0\1\0\0", "line 1: this is a binary file; .* use the history.edn"),
+        (b"\xc0\xe6\xca\xf7history", "line 1: not UTF-8: this is a binary file; .* use the history.edn"),
         (EDN.encode() + b'"caf\xe9"', "line 5: not UTF-8"),
-        (gzip.compress(EDN.encode(), mtime=0)[:-12], "line 1: it is packed by gzip, but damaged or cut"),
-        ("\ufeff{".encode("utf-16")[:-1], "line 1: it begins as UTF-16, but is damaged or cut"),
+        (gzip.compress(EDN.encode(), mtime=0)[:-12], "line 1: the gzip data is corrupt or truncated"),
+        ("\ufeff{".encode("utf-16")[:-1], "line 1: the UTF-16 text is corrupt or truncated"),
     ],
 )
 def test_what_is_no_history(data: bytes, why: str) -> None:
@@ -104,7 +104,7 @@ def test_what_is_no_history(data: bytes, why: str) -> None:
 def test_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(text, "MOST_BYTES", 1 << 22)
     for data in (gzip.compress(bytes(1 << 23), mtime=0), bytes(1 << 23)):
-        with pytest.raises(HistoryError, match=r"more than .* which is the most that is read"):
+        with pytest.raises(HistoryError, match=r"exceeds the limit of"):
             opened(data)
     monkeypatch.setattr(text, "MOST_TEXT_BYTES", 100)
     with pytest.raises(HistoryError, match=r"the limit for all except history.jsonl"):
@@ -129,5 +129,5 @@ def test_an_event_that_is_too_much(event: str, monkeypatch: pytest.MonkeyPatch) 
     for module in (edn, objects, raftstorm):
         monkeypatch.setattr(module, "MOST_EVENT_BYTES", 1 << 12)
     monkeypatch.setattr(edn, "MOST_VALUES", 1 << 10)
-    with pytest.raises(HistoryError, match=r"line 1: an event of more than|more than 1,024 values in one event"):
+    with pytest.raises(HistoryError, match=r"line 1: the event exceeds|more than 1,024 values in one event"):
         read(event.encode())

@@ -57,16 +57,16 @@ INVOKE = b"{:process 0 :type :invoke :f :read :value nil}\n"
     [
         (log, b"INFO  jepsen.core - hi\n", 1, "no line of the form 'INFO  jepsen.util - PROCESS :TYPE :F VALUE'"),
         (log, b"INFO  jepsen.util - 0 :invoke", 1, "'0 :invoke' is not 'PROCESS :TYPE :F VALUE'"),
-        (log, b"\nINFO  jepsen.util - 0 :invoke :write [3", 2, "the text ends where ] is missing"),
+        (log, b"\nINFO  jepsen.util - 0 :invoke :write [3", 2, "expected ] before the end of the input"),
         (log, b"INFO  jepsen.util - 0 :ok :read 3\n", 1, "process 0 completes a read that it never invoked"),
         (edn, b"\n[3]", 2, "3 is not a map"),
         (edn, b"\xff", 1, "not UTF-8"),
-        (edn, b"{:process 0 :f :read}", 1, "an event without :type"),
+        (edn, b"{:process 0 :f :read}", 1, "the event has no 'type' field"),
         (edn, INVOKE + INVOKE, 2, "process 0 invokes before its last operation completed"),
-        (edn, INVOKE.replace(b"0", b"zero"), 1, "process 'zero' is neither a number nor nemesis"),
+        (edn, INVOKE.replace(b"0", b"0.5"), 1, "process 0.5 is neither an integer nor a name"),
         (edn, INVOKE.replace(b"invoke", b"begin"), 1, "type 'begin' is not one of invoke, ok, fail, info"),
         (log, LOG[:-2], 8, "'2\\t:ok\\t:read' is not 'PROCESS :TYPE :F VALUE'"),
-        (log, LOG[:-1], 8, "the last line does not end, so its value may be cut: end it, if it is whole"),
+        (log, LOG[:-1], 8, "the last line may be truncated: add a newline if it is complete"),
     ],
 )
 def test_bad_input(read: Callable[[bytes], History], data: bytes, line: int, why: str) -> None:

@@ -79,7 +79,7 @@ def test_said() -> None:
 
 
 def test_said_of_what_has_its_keys_elsewhere() -> None:
-    with pytest.raises(HistoryError, match="values in elle-edn are never"):
+    with pytest.raises(HistoryError, match="omit --keyed"):
         read(history("txn [[:w 1 2]]"), keyed=True)
 
 

@@ -69,7 +69,7 @@ def test_keys_inside_values(data: bytes, found: list[tuple[str | None, Any]]) ->
 
 
 def test_two_keys_of_one_name() -> None:
-    with pytest.raises(HistoryError, match="line 3: '1' and 1 are two keys that have the same name"):
+    with pytest.raises(HistoryError, match="line 3: the keys '1' and 1 differ but have the same name"):
         read(pairs("[1 nil]", "[1 1]").replace(b"[7 8]", b'["1" 8]'), "jepsen-edn")
 
 
@@ -123,11 +123,11 @@ def test_completions_alone_and_of_nobody_overlap() -> None:
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (ALONE.replace(b":process 0, ", b"", 1), "line 1: an event without :process, which others have"),
-        (b"{:type :invoke :value [[:r :x nil]]}\n" * 2, "line 2: an event without :process, by which invocations find"),
-        (b"{:type :ok :process [] :value [[:r :x nil]]}", r"line 1: process \[\] is neither a number nor nemesis"),
+        (ALONE.replace(b":process 0, ", b"", 1), "line 1: the event has no 'process' field, although others do"),
+        (b"{:type :invoke :value [[:r :x nil]]}\n" * 2, "line 2: a 'process' field is needed"),
+        (b"{:type :ok :process [] :value [[:r :x nil]]}", r"line 1: process \[\] is neither an integer nor a name"),
         (b"{:type :ok :value [[:append :x]]}", r"line 1: \[\['append', 'x'\]\] is not a list of \[:append k v\]"),
-        (b"{:type :ok}{:type :invoke :process 1}", "line 1: an event without :process, which others have"),
+        (b"{:type :ok}{:type :invoke :process 1}", "line 1: the event has no 'process' field, although others do"),
     ],
 )
 def test_bad_transactions(data: bytes, why: str) -> None:
@@ -162,7 +162,7 @@ def test_transactions_by_any_name_and_of_nobody(data: bytes, model: str) -> None
 def test_of_nobody_an_unknown_answer_ends_a_client() -> None:
     lines = [event(type=f":{type_}", f=":write", value=1) for type_ in ("invoke", "info", "invoke", "ok")]
     assert spans(read(b"".join(lines))[0]) == [(0, 0, PENDING), (1, 2, 3)]
-    with pytest.raises(HistoryError, match="line 2: an event without :process, by which invocations find"):
+    with pytest.raises(HistoryError, match="line 2: a 'process' field is needed"):
         read(lines[0] * 2)
 
 
@@ -174,8 +174,10 @@ def by_client(*times: int) -> bytes:
     )
 
 
-def test_client_by_client() -> None:
-    with pytest.raises(HistoryError, match="line 3: the events stand client by client, not in the order of :time"):
-        read(by_client(1000, 2000, 10, 20))
+def test_events_grouped_by_client() -> None:
+    with pytest.raises(HistoryError, match=r"line 3: .* invalid in line order but valid in time order: pass --order"):
+        check_bytes(by_client(1000, 2000, 10, 20), "register", initial=0)
+    assert check_bytes(by_client(1000, 2000, 10, 20), "register", initial=0, order="time").verdict == "valid"
+    assert check_bytes(by_client(1000, 2000, 10, 20), "register", initial=0, order="lines").verdict == "invalid"
     assert check_bytes(by_client(10, 20, 1000, 2000), "register", initial=0).verdict == "invalid"
-    assert len(read(by_client(10, 20, 15, 30))[0].operations) == 2  # a clock read a little late is no other order
+    assert check_bytes(by_client(10, 20, 15, 30), "register", initial=7).verdict == "invalid"  # both orders agree

@@ -19,8 +19,7 @@ from raftstorm.checkers.linearizability.actions import actions
 from raftstorm.checkers.linearizability.columns import action_columns
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.linearizability.whole_numbers import WholeNumbers
-from raftstorm.checkers.lines import Lines, Names
-from raftstorm.checkers.plain import NULL
+from raftstorm.checkers.lines import NULL, Lines, Names
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.test_agreement import as_actions
 

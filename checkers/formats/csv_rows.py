@@ -1,0 +1,95 @@
+"""Reads one operation per row from CSV, as programs and spreadsheets save it.
+
+The delimiter is a comma, semicolon, tab or bar. Title rows above the header, blank rows and repeated headers are
+skipped. A cell is parsed as JSON if possible and is otherwise a string.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final, Unpack
+
+import msgspec
+
+from raftstorm.checkers.formats.jepsen import ReadOptions
+from raftstorm.checkers.formats.objects import reject_deep
+from raftstorm.checkers.formats.rows import Row, history_from_rows, roles_of
+from raftstorm.checkers.formats.text import decoded
+from raftstorm.checkers.history import History, HistoryError
+
+MAX_TITLE_LINES: Final = 20
+STRING_FUNCTIONS: Final = ("get", "put", "append")
+_LITERALS: Final = {"nil": None, "null": None, "none": None, "true": True, "false": False}
+_DECIMAL_COMMA: Final = re.compile(r"[0-9]+,[0-9]+")
+
+
+def find_header(text: str) -> tuple[int, str] | None:
+    """Returns the number of lines above the header and the delimiter, or None if there is no header."""
+    for at, line in enumerate(text[: 1 << 16].split("\n")[:MAX_TITLE_LINES]):
+        for delimiter in ",;\t|":
+            if len(roles_of(line.split(delimiter))) >= 3:
+                return at, delimiter
+    return None
+
+
+def read_csv(data: bytes, **options: Unpack[ReadOptions]) -> History:
+    text = decoded(data)
+    if (header := find_header(text)) is None:
+        raise HistoryError(1, "expected a header row such as process,f,key,value,start,end")
+    return history_from_rows([*_rows(text, *header, options.get("verbatim", False))], **options)
+
+
+def _rows(text: str, skipped: int, delimiter: str, verbatim: bool) -> Iterator[Row]:
+    body = io.StringIO(text.split("\n", skipped)[-1])
+    reader = csv.reader(body, delimiter=delimiter, skipinitialspace=True, strict=True)
+    try:
+        names = [name.strip() for name in next(reader)]
+        if len({*filter(None, names)}) < len([*filter(None, names)]):
+            raise HistoryError(skipped + 1, "two columns have the same name")
+        roles = roles_of(names)
+        for raw in reader:
+            line, cells = skipped + reader.line_num, [cell.strip() for cell in raw]
+            if not any(cells) or cells == names:
+                continue
+            if any(cells[len(names) :]) or any(names[len(cells) :]):
+                raise HistoryError(line, f"the row has {len(cells)} cells, but the header has {len(names)}")
+            present = {name: cell for name, cell in zip(names, raw, strict=False) if cell.strip()}
+            yield (
+                line,
+                dict.fromkeys(roles[role] for role in roles if role != "actual")
+                | _parse_row(line, present, roles, delimiter, verbatim),
+            )
+    except csv.Error as error:
+        raise HistoryError(skipped + reader.line_num, f"not CSV: {error}") from None
+
+
+def _parse_row(
+    line: int, cells: Mapping[str, str], roles: Mapping[str, str], delimiter: str, verbatim: bool
+) -> dict[str, Any]:
+    row = {name: _parse_cell(line, cell.strip()) for name, cell in cells.items()}
+    strings = not verbatim and cells.get(roles.get("f", ""), "").strip().lower() in STRING_FUNCTIONS
+    for role, name in roles.items():
+        if row.get(name) is None:
+            continue
+        cell = cells[name].strip()
+        if role in ("start", "end"):  # kept as text, because a float would lose digits
+            row[name] = cell.replace(",", ".") if delimiter == ";" and _DECIMAL_COMMA.fullmatch(cell) else cell
+        elif role == "key":
+            row[name] = cell
+        elif role == "process" and isinstance(row[name], float) and row[name].is_integer():
+            row[name] = int(row[name])
+        elif strings and role in ("value", "input", "output") and not isinstance(row[name], bool | list):
+            row[name] = row[name] if cell.startswith('"') else cells[name]  # appending 1 and 2 gives "12"
+    return row
+
+
+def _parse_cell(line: int, cell: str) -> Any:
+    value = _LITERALS.get(cell.lower(), cell)
+    with suppress(ValueError, RecursionError):
+        value = msgspec.json.decode(cell)
+    reject_deep(line, [value])
+    return value

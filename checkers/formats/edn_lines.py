@@ -1,0 +1,70 @@
+"""Converts EDN histories to records, by way of JSON if they are large.
+
+Parsing EDN in Python takes several times as long as checking the history. A large file with one map per line, which is
+how Jepsen writes them, is therefore transcoded to JSON lines by a compiled loop and then decoded by msgspec. The loop
+handles the common subset of EDN and leaves other lines to edn.py.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.formats.edn import KeyAndValue, elements_of, read_all
+from raftstorm.checkers.formats.maps import Line, line_of
+from raftstorm.checkers.formats.objects import parse_objects
+from raftstorm.checkers.formats.text import MOST_EVENT_BYTES, decoded, reject_large
+from raftstorm.checkers.formats.values import as_json
+
+MIN_TRANSCODED_BYTES: Final = 1 << 23
+"""Below this size, loading the compiled loop costs more than it saves."""
+_FIRST_LINE: Final = re.compile(rb"(\[?)[{#][^\n]*\}\r?\n")
+
+
+def edn_records(data: bytes, json_lines: bytes | None, needed: Sequence[str]) -> list[Line]:
+    """Raises HistoryError. `json_lines` is the result of `transcode_large`."""
+    elements = elements_of(decoded(data)) if json_lines is None else parse_objects(json_lines)
+    return [line_of(line, element, needed) for line, element in elements]
+
+
+def transcode_large(data: bytes) -> bytes | None:
+    """Returns the events as JSON with the same line numbers, or None if the file must be parsed as EDN."""
+    reject_large(data)
+    if len(data) < MIN_TRANSCODED_BYTES or (first := _FIRST_LINE.match(data)) is None:
+        return None
+    begin, end = len(first[1]), data.rfind(b"]") if first[1] else len(data)
+    if end < 0 or data[end + 1 :].strip():
+        return None
+    import numpy as np
+
+    from raftstorm.checkers.formats.kernels import transcode_lines
+
+    source, target = np.frombuffer(data, np.uint8), np.empty(2 * len(data) + 8, np.uint8)
+    pieces: list[bytes | memoryview] = []
+    written = 0
+    while begin < end:
+        begin, size = transcode_lines(source, begin, end, target[written:], MOST_EVENT_BYTES)
+        pieces.append(target[written : written + size].data)
+        written += size
+        if begin < end:
+            line_end = data.find(b"\n", begin, end) + 1 or end
+            if (line := _transcode_in_python(data[begin:line_end])) is None:
+                return None
+            pieces.append(line)
+            begin = line_end
+    return b"".join(pieces)
+
+
+def _transcode_in_python(line: bytes) -> bytes | None:
+    try:
+        match [element for _, element in read_all(line.decode())]:
+            case []:
+                return b"\n"
+            case [dict() as event] if not isinstance(event.get("value"), KeyAndValue):
+                return msgspec.json.encode(as_json(1, event)) + b"\n"
+    except ValueError:
+        pass  # Either the map spans several lines, or the EDN parser will report the error with its line.
+    return None

@@ -1,0 +1,101 @@
+"""The compiled loop that transcodes EDN lines to JSON lines. Tests compare it with edn.py.
+
+It handles maps, vectors, integers, nil, booleans, ASCII keywords, and strings without escapes.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from raftstorm.checkers.compiled import compiled
+
+Bytes = npt.NDArray[np.uint8]
+
+NEWLINE, QUOTE, COLON, COMMA, BACKSLASH, MINUS, ZERO, NINE, BRACE, SPACE = b'\n":,\\-09{ '
+INVALID, BLANK, OPEN, CLOSE, ATOM = range(5)
+CLASSES: Final = np.full(256, INVALID, np.uint8)
+CLASSES[[*b" ,\t\r"]], CLASSES[[*b"[{"]], CLASSES[[*b"]}"]] = BLANK, OPEN, CLOSE
+CLASSES[[byte for byte in range(128) if chr(byte).isalnum() or chr(byte) in ":-_.?!/*+<>="]] = ATOM
+NIL, NIL_KEYWORD, TRUE, FALSE = (int.from_bytes(word) for word in (b"nil", b":nil", b"true", b"false"))
+_to_int64: Any = np.int64
+NULL: Final = tuple(b"null")
+MOST_NESTED: Final = 30
+
+
+@compiled
+def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_bytes: int) -> tuple[int, int]:
+    """Transcodes lines up to the first unsupported one. Returns that line's offset and the number of bytes written.
+
+    `target` must be more than twice as long as the input."""
+    brackets, items = np.zeros(MOST_NESTED + 1, np.int64), np.zeros(MOST_NESTED + 1, np.int64)
+    depth, size, line, line_size = 0, 0, at, 0
+    while at < end:
+        byte = source[at]
+        kind = CLASSES[byte]
+        at += 1
+        if kind == BLANK:
+            continue
+        if byte == NEWLINE:
+            if depth or at - line > max_line_bytes:
+                break
+            target[size] = NEWLINE
+            size += 1
+            line, line_size, items[0] = at, size, 0
+            continue
+        in_map, odd = brackets[depth] == BRACE, items[depth] & 1
+        if kind == CLOSE:
+            if byte != brackets[depth] + 2 or (in_map and odd):  # in ASCII, a closing bracket is two after its opener
+                break
+            target[size] = byte
+            depth, size = depth - 1, size + 1
+            continue
+        if not depth and (byte != BRACE or items[0]):
+            break
+        if items[depth]:
+            target[size] = COLON if in_map and odd else COMMA
+            size += 1
+        items[depth] += 1
+        first, length, word, digits = size, 1, _to_int64(byte), int(ZERO <= byte <= NINE)
+        target[size] = QUOTE if byte == COLON else byte
+        if kind == OPEN and depth < MOST_NESTED:
+            depth += 1
+            brackets[depth], items[depth] = byte, 0
+        elif byte == QUOTE:
+            while at < end and source[at] >= SPACE and source[at] != QUOTE and source[at] != BACKSLASH:
+                target[size + length] = source[at]
+                at, length = at + 1, length + 1
+            if at == end or source[at] != QUOTE:
+                break
+            at += 1
+        elif kind == ATOM:
+            while at < end and CLASSES[source[at]] == ATOM:
+                following = source[at]
+                target[size + length] = following
+                at, length, word = at + 1, length + 1, word << 8 | following
+                digits += ZERO <= following <= NINE
+            if word in (NIL, NIL_KEYWORD):
+                target[size], target[size + 1], target[size + 2], target[size + 3] = NULL
+                length = 4
+            elif not _is_supported(byte, length, word, digits, source[at - max(digits, 1)]):
+                break
+        else:
+            break
+        size += length
+        if target[first] == QUOTE:
+            target[size] = QUOTE
+            size += 1
+        elif in_map and not odd:  # JSON keys must be strings
+            break
+    return line, line_size
+
+
+@compiled
+def _is_supported(first: int, length: int, word: int, digits: int, first_digit: int) -> bool:
+    """Returns True for a keyword, a boolean or a plain integer. `word` holds the atom's last eight bytes."""
+    if first == COLON:
+        return length > 1
+    integer = 0 < digits < 20 and digits == length - (first == MINUS) and (first_digit != ZERO or length == 1)
+    return integer or word in (TRUE, FALSE)

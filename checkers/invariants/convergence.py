@@ -1,0 +1,122 @@
+"""Eventually consistent counters and sets, as in Maelstrom's workloads.
+
+Ordinary reads may be stale. A final read, made after the system has had time to converge, must reflect every update
+that was acknowledged before it began.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.checker import Budget, NotOfModel, Recording
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.findings import Findings, listing
+from raftstorm.checkers.invariants.set_full import SetFull
+from raftstorm.checkers.linearizability.words import value
+from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+
+MAX_SUMS: Final = 1 << 22
+COUNTER_GUARANTEE: Final = "Every final read is the sum of all acknowledged adds and any of the indeterminate ones."
+
+
+@dataclass(frozen=True)
+class ConvergentCounter:
+    """Checks a counter's final reads. If none is marked, each process's last read can confirm convergence but not
+    refute it."""
+
+    initial: int = 0
+    grow_only: bool = False
+    name: str = "convergent-counter"
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        findings, checked, unknown = Findings(), 0, None
+        for operations in by_key(recording.history.operations).values():
+            adds = [op for op in operations if op.f == "add" and op.outcome is not EventType.FAIL]
+            for add in adds:
+                if type(add.value) is not int or (self.grow_only and add.value < 0):
+                    hint = (
+                        "non-negative integer (pn-counter allows negative ones)" if self.grow_only else "whole number"
+                    )
+                    raise NotOfModel(add.invoked, f"add needs a {hint}, not {value(add.value)}")
+            marked = _final_reads(operations)
+            reads = marked or _last_reads(operations)
+            checked += len(reads)
+            if not reads:
+                unknown = "no final read succeeded"
+            for read in reads:
+                sums = self._possible_sums(adds, read, budget)
+                if canonical(read.value) in sums:
+                    continue
+                if marked:
+                    _report_wrong_sum(findings, read, sums)
+                else:
+                    unknown = "the last reads had not converged, but none is marked as final (:final? true)"
+        return findings.result(self.name, COUNTER_GUARANTEE, operations=checked, unknown=unknown)
+
+    def _possible_sums(self, adds: Sequence[Operation], read: Operation, budget: Budget) -> set[int]:
+        sums = {self.initial + sum(add.value for add in adds if add.returned < read.invoked)}
+        for add in adds:
+            if add.returned > read.invoked and add.invoked < read.returned:
+                budget.spend()
+                sums |= {total + add.value for total in sums}
+                if len(sums) > MAX_SUMS:
+                    raise MemoryError
+        return sums
+
+
+def _report_wrong_sum(findings: Findings, read: Operation, sums: set[int]) -> None:
+    text = (
+        f"process {read.process}'s final read returned {value(read.value)}, but the adds sum to "
+        f"{'one of ' * (len(sums) > 1)}{listing(sorted(sums))}"
+    )
+    findings.add("wrong-final-value", lambda: (text, (read,)), key=read.key)
+
+
+@dataclass(frozen=True)
+class ConvergentSet:
+    """Checks that no element is lost or invented, and that each final read has every acknowledged element."""
+
+    name: str = "convergent-set"
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        for op in recording.history.operations:
+            if op.f == "read" and op.outcome is EventType.OK and not isinstance(op.value, list | tuple):
+                raise NotOfModel(op.invoked, f"a read must return a list, not {value(op.value)}")
+        result = SetFull(linearizable=False, name=self.name).check(recording, budget)
+        if result.verdict is Verdict.INVALID:
+            return result
+        for operations in by_key(recording.history.operations).values():
+            reads = _final_reads(operations)
+            result.anomalies += filter(None, (_missing_element(operations, read) for read in reads))
+            if not reads and not _last_reads(operations):
+                result.verdict, result.reason = Verdict.UNKNOWN, "no read succeeded after the last add"
+        if result.anomalies:
+            result.verdict, result.reason = Verdict.INVALID, None
+        return result
+
+
+def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:
+    seen = {*map(canonical, read.value)}
+    for op in operations:
+        acknowledged = op.f == "add" and op.outcome is EventType.OK and op.returned < read.invoked
+        if acknowledged and canonical(op.value) not in seen:
+            text = f"process {read.process}'s final read lacks {value(op.value)}, which process {op.process} had added"
+            return Anomaly(kind="not-converged", text=text, operations=[op.invoked, read.invoked], key=read.key)
+    return None
+
+
+def _final_reads(operations: Sequence[Operation]) -> list[Operation]:
+    reads = (op for op in operations if op.f == "read" and op.outcome is EventType.OK)
+    return [op for op in reads if op.invoke.final or (op.completion is not None and op.completion.final)]
+
+
+def _last_reads(operations: Sequence[Operation]) -> list[Operation]:
+    """Returns each process's last successful read, if it began after the last acknowledged add."""
+    successful = [op for op in operations if op.outcome is EventType.OK]
+    last_add = max((op.returned for op in successful if op.f == "add"), default=-1)
+    return [*{op.process: op for op in successful if op.f == "read" and op.invoked > last_add}.values()]

@@ -1,0 +1,255 @@
+"""The models that --model accepts: their operations, initial values and checkers.
+
+To add a model, add an entry to `MODELS`. Checkers are imported on first use, because importing all of them takes longer
+than checking a short history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.errors import suggest
+
+if TYPE_CHECKING:
+    from raftstorm.checkers.custom_model import StepModel
+
+
+class UnknownModel(ValueError):
+    """The model does not exist, is incomplete, or cannot be inferred."""
+
+
+def accept_any(initial: Any) -> None:
+    """Accepts every initial value."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Model:
+    """A kind of object that a history can be checked against."""
+
+    name: str
+    about: str
+    functions: Collection[str]
+    """The names of its operations; empty if any name is allowed. The checker validates their values."""
+    checker: Callable[[Any], Checker]
+    """Creates the checker for a given initial value."""
+    initial: Any = None
+    accept: Callable[[Any], None] = accept_any
+    """Validates an initial value. Raises ValueError with a description of the valid ones."""
+    promising: Callable[[str], Checker] | None = None
+    """For transactions, creates the checker for a given isolation level."""
+    nil_reads_say_nothing: bool = False
+    """True for registers, where Knossos treats a read of nil as having no result (see nil_reads.py)."""
+    empty: Any = None
+    """The value that a read of nil stands for: the object does not exist yet."""
+    rewrites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """Operations that are checked as another one, with the event fields to replace."""
+    booleans: Collection[str] = ()
+    """The updates that may return whether they had an effect. `boolean_checker` handles such histories."""
+    boolean_checker: Callable[[Any], Checker] | None = None
+    raw_responses: bool = False
+    """True if the checker interprets all responses itself, so that responses.py must not touch them."""
+
+
+def accept_string(initial: Any) -> None:
+    if not isinstance(initial, str):
+        raise ValueError("a string")
+
+
+def accept_null(initial: Any) -> None:
+    if initial is not None:
+        raise ValueError("null, because every key starts empty")
+
+
+def _accept_integer(initial: Any) -> None:
+    if type(initial) is not int:
+        raise ValueError("a whole number")
+
+
+def register_checker(initial: Any) -> Checker:
+    from raftstorm.checkers.linearizability import Linearizability
+
+    return Linearizability(initial=initial)
+
+
+def list_append(level: str = "strict-serializable") -> Checker:
+    from raftstorm.checkers.transactions import ListAppend
+
+    return ListAppend(level)
+
+
+def rw_register(level: str = "strict-serializable") -> Checker:
+    from raftstorm.checkers.transactions import RwRegister
+
+    return RwRegister(level)
+
+
+def _invariant_checker(name: str, initial: Any) -> Checker:
+    from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, UniqueIds
+    from raftstorm.checkers.invariants.convergence import ConvergentCounter, ConvergentSet
+    from raftstorm.checkers.invariants.lone_bank import LoneBank
+
+    checkers: dict[str, Callable[[], Checker]] = {
+        "bank": lambda: LoneBank(initial),
+        "overdraft-bank": lambda: LoneBank(initial, negative_allowed=True),
+        "long-fork": LongFork,
+        "causal-reverse": CausalReverse,
+        "monotonic": lambda: Monotonic(order="process"),  # Jepsen's workload guarantees only per-process order
+        "unique-ids": UniqueIds,
+        "g-counter": lambda: ConvergentCounter(initial, grow_only=True),
+        "pn-counter": lambda: ConvergentCounter(initial),
+        "g-set": ConvergentSet,
+        "broadcast": ConvergentSet,
+    }
+    return checkers[name]()
+
+
+def _step_checker(name: str, initial: Any) -> Checker:
+    from raftstorm.checkers.custom_model import StepLinearizability
+    from raftstorm.checkers.models.etcd import Etcd
+    from raftstorm.checkers.models.step_models import BooleanCasRegister, BooleanSet, Echo
+
+    models: dict[str, Callable[[], StepModel]] = {
+        "cas-register": lambda: BooleanCasRegister(initial),
+        "set": lambda: BooleanSet(initial),
+        "echo": Echo,
+        "etcd": Etcd,
+    }
+    return StepLinearizability(models[name]())
+
+
+def _accept_balances(initial: Any) -> None:
+    from raftstorm.checkers.invariants.lone_bank import accept_initial
+
+    accept_initial(initial)
+
+
+def _register(name: str, about: str, *functions: str, **fields: Any) -> Model:
+    return Model(name=name, about=about, functions=functions, checker=register_checker, **fields)
+
+
+def _transactions(name: str, about: str, create: Callable[..., Checker]) -> Model:
+    fields: dict[str, Any] = {"accept": accept_null, "promising": create, "raw_responses": True}
+    return Model(name=name, about=about, functions=("txn",), checker=lambda initial: create(), **fields)
+
+
+def _invariant(name: str, about: str, *functions: str, **fields: Any) -> Model:
+    fields.setdefault("accept", accept_null)
+    return Model(name=name, about=about, functions=functions, checker=partial(_invariant_checker, name), **fields)
+
+
+def _step_function(name: str, about: str, *functions: str) -> Model:
+    checker = partial(_step_checker, name)
+    return Model(name=name, about=about, functions=functions, checker=checker, accept=accept_null, raw_responses=True)
+
+
+def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model:
+    """Creates the entry for a sequential specification in checkers/models."""
+
+    def accept(initial: Any) -> None:
+        from raftstorm.checkers.models import MODELS
+
+        MODELS[name].given(initial)
+
+    def checker(initial: Any) -> Checker:
+        from raftstorm.checkers.objects import ObjectLinearizability
+
+        return ObjectLinearizability(name, initial)
+
+    return Model(name=name, about=about, functions=functions, checker=checker, accept=accept, **fields)
+
+
+_COUNTER: Final[Mapping[str, Any]] = {"initial": 0, "empty": 0, "accept": _accept_integer}
+_ENTRIES: Final = (
+    _register("register", "one value per key", "read", "write", nil_reads_say_nothing=True),
+    _register(
+        "cas-register",
+        "one value per key, with compare-and-set",
+        *("read", "write", "cas"),
+        nil_reads_say_nothing=True,
+        booleans=("cas",),
+        boolean_checker=partial(_step_checker, "cas-register"),
+    ),
+    _register(
+        "kv",
+        "one string per key",
+        *("get", "put", "append", "delete"),
+        initial="",
+        empty="",
+        accept=accept_string,
+        rewrites={"delete": {"f": "put", "value": ""}},
+    ),
+    _transactions("list-append", "transactions over lists", list_append),
+    _transactions("rw-register", "transactions over registers", rw_register),
+    object_model("multi-register", "atomic reads and writes of several keys", "txn", nil_reads_say_nothing=True),
+    object_model("mutex", "a lock that any process may release", "acquire", "release"),
+    object_model("owner-mutex", "a lock that only its holder may release", "acquire", "release"),
+    object_model("reentrant-mutex", "a lock that its holder may acquire again", "acquire", "release"),
+    object_model("fenced-mutex", "a lock with increasing fencing tokens", "acquire", "release"),
+    object_model("fifo-queue", "a first-in, first-out queue", "enqueue", "dequeue", "drain"),
+    object_model("unordered-queue", "a queue that delivers in any order", "enqueue", "dequeue", "drain"),
+    object_model("stack", "a last-in, first-out stack", "push", "pop"),
+    object_model(
+        "set",
+        "a linearizable set",
+        *("add", "remove", "contains", "read"),
+        empty=[],
+        booleans=("add", "remove"),
+        boolean_checker=partial(_step_checker, "set"),
+    ),
+    object_model("counter", "a linearizable counter", "add", "read", empty=0),
+    _invariant("bank", "accounts that never go below zero", "read", "transfer", accept=_accept_balances),
+    _invariant("overdraft-bank", "accounts that may go below zero", "read", "transfer", accept=_accept_balances),
+    _invariant("long-fork", "all readers see inserts in the same order", "txn", raw_responses=True),
+    _invariant(
+        "causal-reverse", "inserts become visible in real-time order", "write", "add", "remove", "read", "txn", empty=[]
+    ),
+    _invariant("monotonic", "no process sees a number decrease", "inc", "read", "txn", raw_responses=True),
+    _invariant("unique-ids", "no id is generated twice", "generate"),
+    _invariant("g-counter", "an eventually consistent grow-only counter", "add", "read", **_COUNTER),
+    _invariant("pn-counter", "an eventually consistent counter", "add", "read", **_COUNTER),
+    _invariant("g-set", "an eventually consistent grow-only set", "add", "read", empty=[]),
+    _invariant(
+        "broadcast", "messages reach every node", "broadcast", "read", empty=[], rewrites={"broadcast": {"f": "add"}}
+    ),
+    _step_function("echo", "each response repeats its request", "echo"),
+    _step_function(
+        "etcd", "etcd's key-value API", "range", "txn", "leaseGrant", "leaseRevoke", "compact", "defragment"
+    ),
+)
+MODELS: Final[Mapping[str, Model]] = {model.name: model for model in _ENTRIES}
+MAELSTROM_WORKLOADS: Final[Mapping[str, str]] = {
+    "lin-kv": "cas-register",
+    "txn-list-append": "list-append",
+    "txn-rw-register": "rw-register",
+    **{name: name for name in ("broadcast", "echo", "g-counter", "g-set", "pn-counter", "unique-ids")},
+}
+
+
+def model_named(name: str) -> Model:
+    """Looks up a model by its name or by a Maelstrom workload's. Raises UnknownModel."""
+    if name == "kafka":
+        raise UnknownModel("Maelstrom's kafka workload has no built-in model: pass a custom one with --model FILE.py.")
+    if name not in MODELS and name not in MAELSTROM_WORKLOADS:
+        raise UnknownModel(f"There is no model named {name!r}: {suggest(name, {**MODELS, **MAELSTROM_WORKLOADS})}")
+    return MODELS[MAELSTROM_WORKLOADS.get(name, name)]
+
+
+def resolve_model(model: str | Model | StepModel, name: str | None = None) -> Model:
+    """Returns the catalog entry for a name, or creates one for a custom model. Raises UnknownModel."""
+    if isinstance(model, str | Model):
+        return model_named(model) if isinstance(model, str) else model
+    from raftstorm.checkers.custom_model import StepLinearizability
+
+    name = name or str(getattr(model, "__name__", type(model).__name__))
+    if not hasattr(model, "initial") or not callable(getattr(model, "step", None)):
+        raise UnknownModel(f"The model {name} must define `initial` and `step(state, op)`.")
+    checker = partial(StepLinearizability, model)
+    return Model(
+        name=name, about="a custom model", functions=(), checker=checker, initial=msgspec.UNSET, raw_responses=True
+    )

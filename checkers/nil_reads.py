@@ -1,0 +1,96 @@
+"""The meaning of a successful read that returns nil.
+
+In history.jsonl, null is a value: the object is empty. In Knossos, it means that the result was not recorded. Most
+formats do not say which they mean, and guessing either hides lost writes or reports false ones. Such a history is first
+checked with nil as a value. If that fails only because of its nil reads, the verdict is unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.history import PENDING, READS, History, Operation
+from raftstorm.checkers.verdict import Result, Verdict, merge
+
+NOT_RECORDED: Final = "read-of-nil: the result was not recorded"
+
+
+def apply_nil_meaning(history: History, say_nothing: bool | None) -> History:
+    """Applies --nil-reads. With None, the history is marked as ambiguous."""
+    if say_nothing is None:
+        return history.annotated(ambiguous_nil=True)
+    return _without(history, _nil_reads(history)) if say_nothing else history
+
+
+def check_both_meanings(history: History, initial: Any, check: Callable[[History], list[Result]]) -> list[Result]:
+    """Checks a history whose nil reads may be ambiguous. `initial` is a register's initial value, otherwise None."""
+    results = check(history)
+    if not history.ambiguous_nil or _verdict(results) is not Verdict.INVALID:
+        return results
+    reads = _nil_reads(history)
+    if not reads:
+        return results
+    if initial is not None and (early := _before_first_write(history, reads)):
+        results = check(history.with_events(msgspec.structs.replace(event, value=initial) for event in early))
+        if _verdict(results) is not Verdict.INVALID:
+            results[0].details["remark"] = "Reads of nil before a key's first write count as reads of --initial."
+            return results
+    read = _blamed(results, reads) or reads[0]
+    lenient = check(replace(_without(history, reads), ambiguous_nil=False))
+    if _verdict(lenient) is not Verdict.INVALID:
+        lenient[0].verdict = Verdict.UNKNOWN
+        lenient[0].reason = (
+            f"line {history.line_of(read.returned)} reads nil: pass --nil-reads value if that means empty (the history "
+            "is then invalid), or --nil-reads nothing if the result was not recorded"
+        )
+    return lenient
+
+
+def _verdict(results: Sequence[Result]) -> Verdict:
+    return merge(result.verdict for result in results)
+
+
+def _blamed(results: Sequence[Result], reads: Sequence[Operation]) -> Operation | None:
+    """Returns the first of the reads that is part of a counterexample."""
+    blamed = {index for result in results for anomaly in result.anomalies for index in anomaly.operations}
+    return next((read for read in reads if read.invoked in blamed), None)
+
+
+def _nil_reads(history: History) -> list[Operation]:
+    return [
+        op
+        for op in history.irregular_operations
+        if (op.f in READS and op.value is None)
+        or (op.f == "txn" and isinstance(op.value, list) and any(map(_is_nil_step, op.value)))
+    ]
+
+
+def _is_nil_step(step: Any) -> bool:
+    return isinstance(step, list | tuple) and len(step) == 3 and step[0] in ("read", "r") and step[2] is None
+
+
+def _without(history: History, reads: Sequence[Operation]) -> History:
+    """Marks the reads as indeterminate, and removes nil reads from transactions."""
+    return history.with_events(
+        msgspec.structs.replace(event, type=EventType.INFO, error=NOT_RECORDED)
+        if op.f in READS
+        else msgspec.structs.replace(event, value=[step for step in op.value if not _is_nil_step(step)])
+        for op in reads
+        if (event := op.completion) is not None
+    )
+
+
+def _before_first_write(history: History, reads: Sequence[Operation]) -> list[Event]:
+    """Returns the completions of the reads that may have found a register before it was created."""
+    created: dict[str | None, int] = {}
+    for op in history.operations:
+        if op.f not in READS and op.outcome is EventType.OK and op.matched:
+            created[op.key] = min(op.returned, created.get(op.key, PENDING))
+    return [
+        op.completion for op in reads if op.completion and op.f in READS and op.invoked < created.get(op.key, PENDING)
+    ]

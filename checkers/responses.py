@@ -1,0 +1,116 @@
+"""Validates the responses in a history before a built-in model checks it.
+
+Built-in models expect an update to complete with its own argument or with no value, and a read to have no argument.
+Anything else carries information that they would misread or drop. It is translated here, or the history is rejected.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.canonical import canonical
+from raftstorm.checkers.events import Event
+from raftstorm.checkers.history import READS, History, HistoryError, Operation
+
+UPDATES: Final = frozenset(
+    ("write", "put", "append", "delete", "cas", "add", "remove", "enqueue", "push", "broadcast", "transfer")
+)
+LOCKING: Final = ("acquire", "release")
+ACKNOWLEDGEMENTS: Final = ("ok", "OK", "success")
+
+
+def has_false_response(history: History, functions: Collection[str]) -> bool:
+    """Returns True if one of these updates returned false, so that its boolean responses are more than an ack."""
+    return any(op.f in functions and op.value is False is not op.invoke.value for op in history.irregular_operations)
+
+
+def normalize_responses(history: History, *, empty: Any, booleans: Collection[str], keep_booleans: bool) -> History:
+    """Returns the history with responses in the standard form. Raises HistoryError for one that has none.
+
+    A read of nil becomes a read of `empty`. The updates named in `booleans` may report whether they had an effect."""
+    operations = history.irregular_operations
+    _reject_read_arguments(history, operations)
+    if keep_booleans:
+        operations = [op for op in operations if op.f not in booleans or not isinstance(op.value, bool)]
+    elif "remove" in booleans:
+        _reject_ambiguous_true(history, operations)
+    return history.with_events(event for op in operations for event in _rewrite(history, op, empty))
+
+
+def _rewrite(history: History, op: Operation, empty: Any) -> Iterator[Event]:
+    completion = op.completion
+    assert completion is not None
+    argument, response = op.invoke.value, completion.value
+    if op.f != "cas" and completion.actual not in (msgspec.UNSET, None):
+        raise HistoryError(history.line_of(op.returned), f"'actual' is valid only for cas, not for {op.f}")
+    if response is None:
+        if op.f in READS and empty is not None:
+            yield msgspec.structs.replace(completion, value=empty)
+    elif op.f == "contains" and isinstance(response, bool):
+        yield msgspec.structs.replace(completion, value=[argument, response])
+    elif op.f in LOCKING and response is False:
+        raise _unsupported(history, op)
+    elif op.f in UPDATES and canonical(argument) != canonical(response) and not _adds_metadata(op):
+        if response in ACKNOWLEDGEMENTS or (response is True and op.f != "delete"):
+            yield msgspec.structs.replace(completion, value=argument)
+        elif argument is None and response is not False and op.f != "delete":  # the server chose the value
+            yield msgspec.structs.replace(op.invoke, value=response)
+        else:
+            raise _unsupported(history, op)
+
+
+def _adds_metadata(op: Operation) -> bool:
+    """Returns True if the response is the argument plus a version (linearizability/versions.py) or extra fields."""
+    match op.invoke.value, op.value:
+        case [None, argument], [int(), response]:
+            return bool(argument == response)
+        case dict(argument), dict(response):
+            return op.f == "transfer" and argument.items() <= response.items()
+    return False
+
+
+def _unsupported(history: History, op: Operation) -> HistoryError:
+    advice = "record it as fail if it had no effect" if op.value is False else "remove the response"
+    return HistoryError(
+        history.line_of(op.returned),
+        f"{op.f} of {_show(op.invoke.value)} returned {_show(op.value)}, which this model cannot check: {advice}, "
+        "or use a custom model (--model FILE.py)",
+    )
+
+
+def _reject_ambiguous_true(history: History, operations: Sequence[Operation]) -> None:
+    """For a set, true means either "done" or "changed". The two agree only for the sole add of an element."""
+    acknowledged = [op for op in operations if op.f in UPDATES and op.value is True is not op.invoke.value]
+    if acknowledged:
+        adds = Counter((op.key, canonical(op.invoke.value)) for op in history.operations if op.f == "add")
+        for op in acknowledged:
+            if op.f == "remove" or adds[op.key, canonical(op.invoke.value)] > 1:
+                raise HistoryError(
+                    history.line_of(op.returned),
+                    f"{op.f} returned true and nothing returned false, so it is unclear whether true means that the "
+                    "set changed: remove the responses, or use a custom model (--model FILE.py)",
+                )
+
+
+def _reject_read_arguments(history: History, operations: Sequence[Operation]) -> None:
+    """A read's argument probably selects an object. A constant placeholder or a copy of the result is harmless."""
+    placeholders: dict[str | None, Any] = {}
+    for op in operations:
+        argument = op.invoke.value
+        if op.f not in READS or argument in (None, op.value) or (isinstance(argument, list) and None in argument):
+            continue
+        if (argument and isinstance(argument, dict)) or placeholders.setdefault(op.key, argument) != argument:
+            raise HistoryError(
+                history.line_of(op.invoked),
+                f"{op.f} has the argument {_show(argument)}, which this model cannot use: if it is a key, "
+                "move it to a 'key' field",
+            )
+
+
+def _show(value: Any) -> str:
+    text = msgspec.json.encode(value).decode()
+    return text if len(text) <= 60 else f"{text[:60]}..."
