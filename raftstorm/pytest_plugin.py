@@ -131,6 +131,9 @@ def _words(cluster: Cluster) -> str:
         reasons.append(verdict["remark"])
     report = cluster.folder / "report.html"
     where = [f"Report: {report}" if report.exists() else f"Run: {cluster.folder}"]
+    from raftstorm.results.replay_command import replay_command
+
+    where.append(f"Replay: {replay_command(cluster.folder)}")
     if cluster.is_virtual:
         where.append(f"The same again: seed={verdict.get('seed')}")
     # pytest's summary has the first line alone

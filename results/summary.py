@@ -13,6 +13,7 @@ from tabulate import tabulate
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.availability import RECOVERY, availability, by_kind, gap_text, share_text
 from raftstorm.results.cause.stored import stored
+from raftstorm.results.replay_command import replay_command
 from raftstorm.results.report.reads import Mode, modes
 from raftstorm.results.report.values import mapping, mappings, plain
 from raftstorm.results.report.wording import SYMBOLS, interrupted_words, outcome, worst_first
@@ -42,9 +43,16 @@ def summary(verdict: Mapping[str, Any], report: Path | None = None, *, width: in
         UNTIMED if verdict.get("timed") is False else "",
         plain(verdict.get("remark") or "", 200),
         f"Report: {report}" if report is not None and not verdict.get("not_kept") else "",
+        _replay(verdict) if report is not None else "",
         f"This verdict is not kept: {plain(verdict['not_kept'])}" if verdict.get("not_kept") else "",
     ]
     return "\n\n".join(part for part in parts if part)
+
+
+def _replay(verdict: Mapping[str, Any]) -> str:
+    if not verdict.get("run") or verdict.get("not_kept"):
+        return ""
+    return f"Replay: {plain(replay_command(Path(verdict['run'])), 4000)}"
 
 
 def _headline(verdict: Mapping[str, Any]) -> str:

@@ -27,36 +27,47 @@ EXIT_BROKEN_PIPE = 141
 """The conventional exit code of a process that SIGPIPE terminated."""
 
 
-class _Told(NamedTuple):
+class _CommandEntry(NamedTuple):
     module: str
-    """In this package."""
-    about: str
-    """For the list of commands."""
+    summary: str
 
 
-COMMANDS: Final = {
-    "run": _Told("run", "Run an experiment: deploy, drive, break, judge, report."),
-    "do": _Told("do", "Break, mend and watch a run while it goes on."),
-    "live": _Told("live", "Bring a cluster up, and break it by hand."),
-    "explore": _Told("explore", "Search for a run that fails, in virtual time."),
-    "nightly": _Told("nightly", "Make many runs by a plan, every night."),
-    "shrink": _Told("shrink", "Make a failing simulated run as small as possible."),
-    "pinpoint": _Told("pinpoint", "Find the moment from which on a simulated run had to fail."),
-    "check": _Told("judging", "Judge a history: a stored run, or a file from any tool."),
-    "export": _Told("judging", "Write a history in the format that Knossos and Elle read."),
-    "report": _Told("judging", "Render a stored run's report.html again."),
-    "runs": _Told("runs", "List the stored runs, newest last."),
-    "compare": _Told("compare", "Show two runs beside each other."),
-    "serve": _Told("serve", "Show runs and nights in a browser: search, compare, comment."),
-    "bugs": _Told("bugs", "List the deliberate bugs that nodes can have, or hunt them."),
-    "schedule": _Told("schedule", "Write the timeline of a stored run as a schedule to replay."),
-    "image": _Told("maintenance", "Build the node's container image."),
-    "clean": _Told("maintenance", "Remove what killed runs (and --keep) left behind."),
-    "doctor": _Told("maintenance", "Check what this machine has and lacks for runs."),
-    "docs": _Told("manual", "Read a page of the manual; without a name, list the pages."),
+COMMAND_GROUPS: Final = {
+    "Run tests": {
+        "run": _CommandEntry("run", "Start a cluster, inject faults and check the history."),
+        "explore": _CommandEntry("explore", "Search simulated runs for a failure."),
+        "nightly": _CommandEntry("nightly", "Run a test matrix and compare it with earlier results."),
+    },
+    "Inject faults interactively": {
+        "live": _CommandEntry("live", "Start a cluster and control it from the keyboard."),
+        "do": _CommandEntry("do", "Send a command to a running test."),
+    },
+    "Investigate a failure": {
+        "replay": _CommandEntry("replay", "Run a recorded test again, to reproduce it or verify a fix."),
+        "shrink": _CommandEntry("shrink", "Reduce a failing simulated run to a minimal one."),
+        "pinpoint": _CommandEntry("pinpoint", "Find when a simulated failure became inevitable."),
+        "schedule": _CommandEntry("schedule", "Export a run's faults as an editable schedule."),
+    },
+    "Review results": {
+        "runs": _CommandEntry("runs", "List and search stored runs."),
+        "compare": _CommandEntry("compare", "Compare two runs side by side."),
+        "serve": _CommandEntry("serve", "Browse runs and nightly results in a web browser."),
+        "report": _CommandEntry("judging", "Regenerate a run's report.html."),
+    },
+    "Check histories": {
+        "check": _CommandEntry("judging", "Check a stored run, or a history file from another tool."),
+        "export": _CommandEntry("judging", "Export a history for Knossos or Elle."),
+    },
+    "Set up and learn": {
+        "doctor": _CommandEntry("maintenance", "Check this machine's prerequisites."),
+        "image": _CommandEntry("maintenance", "Build the node container image."),
+        "clean": _CommandEntry("maintenance", "Remove what killed runs and --keep left behind."),
+        "bugs": _CommandEntry("bugs", "List the bundled node's deliberate bugs, or hunt them."),
+        "docs": _CommandEntry("manual", "Read the manual."),
+    },
 }
-"""A command is imported only when it is used, not even for the list: importing all of them takes longer than an
-election."""
+"""The sections of --help. A command's module is imported only when it is used, which keeps startup fast."""
+COMMANDS: Final = {name: entry for group in COMMAND_GROUPS.values() for name, entry in group.items()}
 
 
 class _BrokenPipe(Exception):
@@ -84,8 +95,10 @@ class _Commands(click.Group):
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, COMMANDS[name].about) for name in self.list_commands(ctx)])
+        width = max(map(len, COMMANDS))
+        for title, group in COMMAND_GROUPS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), entry.summary) for name, entry in group.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
         """Hides a broken pipe from click, which would exit with 1: here that means invalid."""
@@ -98,21 +111,13 @@ class _Commands(click.Group):
 @click.group(cls=_Commands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
 @click.version_option(package_name="raftstorm", prog_name="raftstorm")
 def cli() -> None:
-    """Break a Raft cluster on purpose, and decide from what its clients saw whether it kept its promises.
+    """Inject faults into a Raft cluster and check that it keeps its guarantees.
 
     \b
-    raftstorm run                          five nodes, four kinds of fault for 30 s, a verdict and a report
-    raftstorm run --bug ack-before-sync    the same against a node with a known bug
-    raftstorm bugs                         the list of these bugs
-    raftstorm run options.toml             options from a file; flags override them
-    raftstorm nightly night.toml           many runs by a plan, and what is new about them
-    raftstorm explore                      seed after seed in the simulator, until a run fails
-    raftstorm shrink RUN                   make a failing simulated run as small as possible
-    raftstorm pinpoint RUN                 when a simulated run's failure became inevitable
-    raftstorm check RUN                    judge a stored run again
-    raftstorm check FILE --model NAME      judge any history, also from Jepsen, Porcupine or Elle
-    raftstorm doctor                       what this machine lacks
-    raftstorm docs                         the manual
+    raftstorm run                         five nodes, 30 s of faults, a verdict
+    raftstorm run --bug ack-before-sync   the same with a deliberate bug
+    raftstorm replay latest               reproduce the last run
+    raftstorm check FILE --model NAME     check a Jepsen or Porcupine history
 
     Exit codes: 0 valid, 1 invalid, 2 unknown, 3 could not run.
     """

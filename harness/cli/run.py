@@ -31,18 +31,18 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option(
     "--nemesis-interval",
     type=float,
-    help="Mean seconds between two faults of one kind.  [default: 5; more for more than four]",
+    help="Mean seconds between two faults of one kind.  [default: 5; longer with over four kinds]",
 )
 @click.option(
     "--schedule-shape", help="random, or swizzled: one node at a time, lifted in another order.  [default: random]"
 )
-@click.option("--schedule", help="A TOML file with the faults, instead of drawn ones, and perhaps the operations.")
+@click.option("--schedule", help="A TOML file with the faults, and optionally the operations, instead of random ones.")
 @click.option("--read-mode", help="linearizable, lease, sequential or stale.  [default: each workload's own]")
-@click.option("--judge-reads", help="The read mode by whose promise reads are judged.  [default: each by its own]")
+@click.option("--judge-reads", help="Check all reads against this mode's guarantee.  [default: their own mode]")
 @click.option(
     "--cluster",
-    help="Where nodes are: docker; local, as processes; ssh, on hosts; sim, in virtual time; or auto: docker where an "
-    "engine answers, and else local.  [default: auto]",
+    help="The backend: docker, local (processes), ssh (hosts), sim (simulator), or auto: docker if it is "
+    "available, otherwise local.  [default: auto]",
 )
 @click.option("--compose", metavar="FILE", help="Test the unmodified images of this compose file; needs --system.")
 @click.option("--services", help="The compose services that are cluster nodes, comma-separated.  [default: inferred]")
@@ -50,53 +50,53 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option(
     "--swarm/--no-swarm",
     default=None,
-    help="sim: draw which of the kinds of fault are possible in a run, and how strong.  [default: with all kinds]",
+    help="sim: give each run a random subset and intensity of faults.  [default: with all kinds]",
 )
-@click.option("--fork", help="sim: SECONDS:SALT[:STREAM+...], comma-separated: from then on choices go on differently.")
+@click.option("--fork", help="sim: SECONDS:SALT[:STREAM+...], comma-separated: reseed random streams at that time.")
 @click.option("--system", help="The system under test.  [default: raft]")
-@click.option("--nodes", type=int, help="Nodes of the cluster.  [default: 5; ssh: all hosts]")
+@click.option("--nodes", type=int, help="Number of nodes.  [default: 5; ssh: all hosts]")
 @click.option("--concurrency", help="Client processes of each workload; 3n is three for each node.  [default: 2n]")
-@click.option("--rate", type=float, help="Operations a second, all together; 0: as fast as can be.  [default: 200]")
+@click.option("--rate", type=float, help="Total operations per second; 0 for no limit.  [default: 200]")
 @click.option("--keys", type=int, help="Keys in use at once, for each workload.  [default: 5]")
 @click.option("--ops-per-key", type=int, help="Operations on a key before a fresh one takes its place.  [default: 300]")
 @click.option("--time-limit", type=float, help="Seconds of the main phase.  [default: 30]")
-@click.option("--call-timeout", type=float, help="Seconds that a client waits for an answer.  [default: 3]")
+@click.option("--call-timeout", type=float, help="Client request timeout in seconds.  [default: 3]")
 @click.option(
     "--drift",
     type=float,
-    help="Percent by which monotonic clocks run fast or slow, from beginning to end.  [default: 0; sim: drawn]",
+    help="Percent by which monotonic clocks run fast or slow throughout the run.  [default: 0; sim: random]",
 )
 @click.option(
-    "--drift-bound", type=float, help="Percent by which read leases are shorter on account of drift.  [default: 10]"
+    "--drift-bound", type=float, help="Percent by which read leases are shortened to allow for drift.  [default: 10]"
 )
-@click.option("--least-served", type=float, help="Percent of operations; less is invalid.  [default: no limit]")
-@click.option("--longest-gap", type=float, help="Seconds without service; more is invalid.  [default: no limit]")
+@click.option("--least-served", type=float, help="Minimum percentage of operations served.  [default: no limit]")
+@click.option("--longest-gap", type=float, help="Maximum seconds without service.  [default: no limit]")
 @click.option(
     "--longest-recovery",
     type=float,
-    help="Seconds until service after the end of a fault; more is invalid.  [default: no limit]",
+    help="Maximum seconds from the end of a fault until service resumes.  [default: no limit]",
 )
 @click.option(
-    "--judge-time-limit", type=float, help="Seconds for each checker; then its verdict is unknown.  [default: 300]"
+    "--judge-time-limit", type=float, help="Seconds per checker before its verdict is unknown.  [default: 300]"
 )
 @checker_option
-@click.option("--seed", type=int, help="Decides the faults and every process's choices.  [default: a fresh one]")
-@click.option("--runs", type=int, help="Runs one after another; a --seed is counted up.  [default: 1]")
+@click.option("--seed", type=int, help="Determines the faults and the clients' choices.  [default: random]")
+@click.option("--runs", type=int, help="Number of runs; --seed is incremented for each.  [default: 1]")
 @click.option("--bug", help="Start the nodes with a deliberate bug.")
 @click.option("--node-source", help="Run the node from this folder instead of the image's copy.")
-@click.option("--server", help="A server program of your own for the nodes to run, such as an etcd just built.")
+@click.option("--server", help="A server executable to run on the nodes, such as your own build of etcd.")
 @click.option("--image", help="A node image to use instead of the project's own.")
 @click.option("--name", help="The run's name.  [default: the time and the seed]")
-@click.option("--results", help="The folder that run folders are kept in.  [default: results/runs]")
+@click.option("--results", help="The directory in which runs are stored.  [default: results/runs]")
 @click.option(
     "--keep", is_flag=True, default=None, help="Leave the cluster up, and say how to get a shell on each node."
 )
-@click.option("--tcpdump", is_flag=True, default=None, help="Keep what nodes send and get with the run (docker, ssh).")
+@click.option("--tcpdump", is_flag=True, default=None, help="Capture the nodes' network traffic (docker, ssh).")
 @click.option(
     "--steered",
     is_flag=True,
     default=None,
-    help="You break it by hand (raftstorm do), and end it: no faults unless --nemesis says so, no time limit.",
+    help="Inject faults and stop the run with `raftstorm do`. Defaults to no random faults and no time limit.",
 )
 @click.option(
     "--unattended",
@@ -107,24 +107,30 @@ from raftstorm.harness.run.config.plan import Plan
 @json_option
 @debug_option
 def run(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> None:
-    """Run an experiment: deploy, drive, break, judge, report.
+    """Start a cluster, inject faults and check the history.
 
-    Every option has a default; a TOML file may hold the same options by the same names, and flags win.
+    Every option has a default. A TOML file may set options under the same names; flags override it.
     """
     given = {name.replace("_", "-"): value for name, value in flags.items() if value is not None}
     options = (load_file(experiment) if experiment else {}) | given
     plan, sentence = dispatch.prepare_plan(options)
     if sentence:
         echo(sentence, err=True)
+    _, combined, exit_code = execute_runs(plan, as_json)
+    if as_json:
+        echo_json(combined)
+    raise click.exceptions.Exit(exit_code)
+
+
+def execute_runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], dict[str, Any], int]:
+    """Executes and prints the plan's runs. Returns their verdicts, the combined JSON object and the exit code."""
     outcomes, at_once = _runs(plan, as_json)
     asked = plan.experiment.runs
     together = _campaign(outcomes, asked)
     if asked > 1:
         echo(_campaign_table(outcomes, asked), err=as_json)
-    if as_json:
-        echo_json(together)
     verdict = Verdict(together["verdict"])
-    raise click.exceptions.Exit(EXIT_INTERRUPTED if at_once and verdict is not Verdict.INVALID else EXIT_CODES[verdict])
+    return outcomes, together, EXIT_INTERRUPTED if at_once and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
 
 
 def _runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], bool]:

@@ -16,13 +16,13 @@ import msgspec
 
 from raftstorm.harness import node_loader, plugins, session
 from raftstorm.harness.execution.deploy import AUTO, choose_backend
-from raftstorm.harness.execution.real_runner import REFRESH_S, Runner
+from raftstorm.harness.execution.real_runner import Runner
 from raftstorm.harness.live.door import Door
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
-from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.redrawn import redrawn
 from raftstorm.results.store import RunFolder, create
 from raftstorm.results.text import encodable

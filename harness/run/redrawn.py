@@ -6,9 +6,8 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from raftstorm.harness.execution.real_runner import REFRESH_S
 from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
-from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 
 
 @contextmanager

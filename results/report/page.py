@@ -146,7 +146,7 @@ def _context(material: Material) -> dict[str, Any]:
         "sentence": sentence,
         "results": _results(verdict),
         "symbols": wording.SYMBOLS,
-        "repeat": wording.repeat_command(material.run),
+        "repeat": material.replay_command,
         "facts": _facts(material, faults),
         "missing": material.missing,
         "causes": causes,

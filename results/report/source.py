@@ -14,6 +14,7 @@ from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History, HistoryError, Operation, decode
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure_curve import Curve, read_curve
+from raftstorm.results.replay_command import replay_command
 from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder
 from raftstorm.results.text import printable
@@ -52,6 +53,7 @@ class Material:
     """messages.jsonl, where there is one."""
     curve: Curve | None = None
     """How likely the failure was from each moment on, where somebody has asked."""
+    replay_command: str | None = None
     lone: bool = False
     """A single history: there is no run that could have left more behind."""
     timed: bool = True
@@ -79,6 +81,7 @@ def read(path: Path) -> Material:
         traces=_or_note(folder.traces, {}, missing),
         logs=[*_logs(path, missing)],
         missing=missing,
+        replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
@@ -11,7 +10,7 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.report.values import listing, mapping, mappings, number, plain, shorten, show
+from raftstorm.results.report.values import mapping, mappings, number, plain, shorten, show
 
 RESULT = TypeVar("RESULT", bound=Mapping[str, Any])
 
@@ -44,7 +43,6 @@ counts."""
 NOT_APPLICABLE: Final = "not applicable"
 SYMBOLS: Final = {Verdict.VALID.value: "✓", Verdict.INVALID.value: "✗", Verdict.UNKNOWN.value: "?", NOT_APPLICABLE: "-"}
 _ORDER: Final = (Verdict.INVALID.value, Verdict.UNKNOWN.value, Verdict.VALID.value)
-_OPTIONS_OF_ONE_RUN: Final = ("--name", "--runs", "--seed")
 
 
 def promise(checker: str, details: Mapping[str, Any]) -> str:
@@ -108,35 +106,6 @@ def _held(verdict: Mapping[str, Any], results: Sequence[Mapping[str, Any]]) -> s
     faults = f" and {effective:,} faults" if effective else ""
     held = "The promise" if len(results) == 1 else f"All {len(results)} promises"
     return f"{held} held, over {plain(f'{total:,}')} operations{faults}."
-
-
-def repeat_command(run: Mapping[str, Any]) -> str | None:
-    """The command that repeats this experiment with this run's seed. It leaves out the run's name, which is taken, and
-    the number of runs."""
-    command, seed = run.get("command"), run.get("seed")
-    words = _split(command) if isinstance(command, str) else [str(word) for word in listing(command)]
-    if not words:
-        return None
-    kept = [*_without(words, _OPTIONS_OF_ONE_RUN)]
-    return plain(shlex.join([*kept, *(["--seed", str(seed)] if seed is not None else [])]), 4000)
-
-
-def _split(command: str) -> list[str]:
-    try:
-        return shlex.split(command)
-    except ValueError:
-        return command.split()
-
-
-def _without(words: Sequence[str], options: Sequence[str]) -> Iterable[str]:
-    skip = False
-    for word in words:
-        if skip:
-            skip = False
-        elif word in options:
-            skip = True
-        elif not word.startswith(tuple(f"{option}=" for option in options)):
-            yield word
 
 
 def label(operation: Operation) -> str:

@@ -99,7 +99,7 @@ def test_every_section_is_there(page: Page, section: str) -> None:
         "Invalid",
         "1 of 8 promises was broken: linearizability.",
         "process 902 read 100041 from r0",
-        "raftstorm run --bug unconfirmed-reads --time-limit 60 --seed 7",
+        "raftstorm replay ",
         "f1 partition isolate-leader",
         "n1 (term 3), n3 (term 4)",
         "Why n1 still answered as the leader of term 3 while n3 led term 4",

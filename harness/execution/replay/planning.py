@@ -21,7 +21,7 @@ from raftstorm.harness.execution.replay.timeline import main_phase, roles_in
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.run.checking.completeness import RunMetadata, parse_metadata
-from raftstorm.harness.run.checking.stored_run import stored_experiment
+from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
 from raftstorm.harness.run.config.selection import NONE
@@ -31,11 +31,13 @@ from raftstorm.results.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.store import RunFolder, write_atomically
 
 SCHEDULE: Final = "schedule.toml"
-_BACKEND_OPTIONS: Final = frozenset({"inventory", "image", "tcpdump"})
+_BACKEND_OPTIONS: Final = frozenset({"inventory", "image", "compose", "services", "tcpdump"})
 """Options that are not inherited by a replay on another backend."""
 _SIMULATOR_OPTIONS: Final = frozenset({"steered", "swarm", "fork"})
 _RANDOM_FAULT_OPTIONS: Final = frozenset({"nemesis-interval", "schedule-shape"})
 _STOP: Final = ("stop",)
+_RECOVERY_NS: Final = 5 * NS
+"""How long a session that ended abruptly continues, so that a fixed node can recover and serve requests."""
 
 
 class _SimulationRecord(msgspec.Struct):
@@ -49,13 +51,13 @@ class _SimulationRecord(msgspec.Struct):
 def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> tuple[Plan, str]:
     """Like `prepare_plan`, with the recorded options as defaults. Raises BadInput, CannotRun or StoreError."""
     run = folder.run()
-    metadata, experiment = parse_metadata(run), stored_experiment(run)
+    metadata, experiment = parse_metadata(run), parse_options(run)
     if not metadata.options:
         raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
     commands = None
     if experiment.cluster == overrides.get("cluster", "sim") == "sim":
         simulation = _simulation_record(folder, run)
-        experiment = stored_experiment(run | {"options": simulation.options})  # before the swarm's random choices
+        experiment = parse_options(run | {"options": simulation.options})  # before the swarm's random choices
         options = _inherited_options(experiment, overrides)
         script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
         commands = _commands(simulation, metadata, experiment.steered)
@@ -121,7 +123,7 @@ def _commands(simulation: _SimulationRecord, metadata: RunMetadata, steered: boo
         return simulation.commands
     # The session was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
     end_ns = simulation.killed_at_ns or round((metadata.run_seconds or 0) * NS)
-    return (*simulation.commands, RecordedCommand(0, end_ns + NS, _STOP))
+    return (*simulation.commands, RecordedCommand(0, end_ns + _RECOVERY_NS, _STOP))
 
 
 def _stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:

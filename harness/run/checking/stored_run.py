@@ -120,13 +120,18 @@ def incomplete_run_results(harness_error: str | None, interrupted: Interrupted |
 
 
 def stored_experiment(run: Mapping[str, Any]) -> Experiment:
-    """The experiment in run.json. Raises BadInput, also for an unknown option, since the verdict may depend on it."""
+    """Returns a stored run's options for checking, without importing a system that only run.json names."""
+    return with_recorded_system(parse_options(run), run)
+
+
+def parse_options(run: Mapping[str, Any]) -> Experiment:
+    """Parses run.json's options. Raises BadInput, also for an unknown option, since the verdict may depend on it."""
     options, writer = run.get("options", {}), written_by(run.get("version"))
     if isinstance(options, Mapping) and (unknown := options.keys() - set(OPTION_NAMES)):
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")
     try:
-        return with_recorded_system(msgspec.convert(options, Experiment), run)
+        return msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
         raise BadInput(f"run.json was written by {writer}, and its options are not valid: {plainly(error)}.") from error
 

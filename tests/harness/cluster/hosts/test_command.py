@@ -74,7 +74,9 @@ def test_bad_input(arguments: list[str], sentence: str, capsys: pytest.CaptureFi
 @pytest.mark.parametrize("kind", ["partition", "packets"])
 def test_packet_filters_take_root(kind: str) -> None:
     write('user = "ann"')
-    sentence = f"--cluster ssh cannot do {kind} faults: packet filters require root, and h1 is given neither"
+    sentence = (
+        f"--cluster ssh cannot do {kind} faults: packet filters require root, and h1 is given neither the user root"
+    )
     with pytest.raises(BadInput, match=sentence):
         build_experiment({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
 
@@ -82,7 +84,9 @@ def test_packet_filters_take_root(kind: str) -> None:
 def test_traffic_takes_root() -> None:
     write('user = "ann"')
     options = {"cluster": "ssh", "inventory": "hosts.toml", "tcpdump": True}
-    with pytest.raises(BadInput, match="--cluster ssh cannot do --tcpdump, which requires root: h1 is given neither"):
+    with pytest.raises(
+        BadInput, match="--cluster ssh cannot do --tcpdump, which requires root: h1 is given neither the"
+    ):
         build_experiment(options)
     write('user = "ann"\nbecome = "sudo"')
     assert build_experiment(options).tcpdump

@@ -1,0 +1,61 @@
+"""`raftstorm replay`: runs a recorded test again and reports whether its failure came back."""
+
+from __future__ import annotations
+
+from copy import copy
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+import click
+import msgspec
+
+from raftstorm.harness.cli.output import echo, echo_json
+from raftstorm.harness.cli.run import execute_runs, run
+from raftstorm.harness.execution.replay.comparison import compare_replays
+from raftstorm.harness.execution.replay.locate import locate_run
+from raftstorm.harness.execution.replay.planning import plan_replay
+from raftstorm.results.store import DEFAULT_ROOT
+
+_INTERACTIVE_OPTIONS: Final = ("steered", "unattended", "opens")
+_OWN_OPTIONS: Final = ("name", "results", "keep", "verbose", "as_json", "debug")
+
+
+def _run_options() -> list[click.Parameter]:
+    """Returns the options of `run`. Overrides are hidden from --help, since their defaults do not apply here."""
+    options = [copy(each) for each in run.params if isinstance(each, click.Option)]
+    for option in options:
+        option.hidden = option.name not in _OWN_OPTIONS
+    return [option for option in options if option.name not in (*_INTERACTIVE_OPTIONS, "runs")]
+
+
+@click.command(params=_run_options())
+@click.argument("reference", metavar="RUN", default="latest")
+@click.option("--runs", type=int, help="Replay this many times and report how often the failure recurs.  [default: 1]")
+def replay(reference: str, as_json: bool, debug: bool, **flags: Any) -> None:
+    """Run a recorded test again, and report whether the same failure came back.
+
+    RUN is a run name, a run directory, or a CI artifact (directory, zip or tar). A simulated run is reproduced exactly.
+    On real nodes the recorded faults are injected again. Options of `raftstorm run` override the recording:
+
+    \b
+    raftstorm replay RUN --node-source ../fixed   verify a fix
+    raftstorm replay RUN --bug none               remove a recorded option
+    raftstorm replay RUN --cluster local          use another backend
+
+    Code, images and hosts are never taken from the recording: pass options such as --node-source again. The exit code
+    is that of the new verdict.
+    """
+    overrides = {name.replace("_", "-"): value for name, value in flags.items() if value is not None}
+    with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
+        source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), Path(scratch))
+        recorded_run, recorded_verdict = source.folder.run(), source.folder.verdict() or {}
+        plan, notice = plan_replay(source.folder, overrides, Path(scratch))
+    echo(f"replaying {source.path}\n{notice}".strip(), err=True)
+    verdicts, combined, exit_code = execute_runs(plan, as_json)
+    scheduled_faults = len(plan.script.faults) if plan.script else 0
+    comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
+    echo("\n".join(["", *comparison.lines()]), err=as_json)
+    if as_json:
+        echo_json(combined | {"replay": msgspec.to_builtins(comparison)})
+    raise click.exceptions.Exit(exit_code)

@@ -1,0 +1,117 @@
+"""Compares replays with the recorded run: did the same failure come back, and was the same code tested?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.failure import failure_groups
+from raftstorm.results.report.values import mapping, mappings, plain
+from raftstorm.results.store import RunFolder
+
+_PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}
+"""Fields of `tested` in run.json, and what warnings call them."""
+
+
+class Recurrence(msgspec.Struct):
+    """A failure and the number of replays that showed it."""
+
+    failure: str
+    runs: int
+
+
+class Comparison(msgspec.Struct, kw_only=True):
+    """The outcome of a replay; `replay` in the JSON output."""
+
+    source: str
+    recorded_verdict: str | None
+    runs: int
+    inconclusive: int
+    reproduced: bool
+    """True if any recorded failure came back."""
+    failures: list[Recurrence]
+    new_failures: list[Recurrence]
+    identical: bool | None
+    """Whether the history, traces and logs equal the recorded ones. None unless both runs were simulated."""
+    warnings: list[str]
+
+    def lines(self) -> Iterator[str]:
+        """Yields the conclusion for the terminal."""
+        yield from (f"Warning: {warning}" for warning in self.warnings)
+        for each in self.failures:
+            absent = "Inconclusive" if self.inconclusive == self.runs else "Not reproduced"
+            yield f"{'Reproduced' if each.runs else absent}{self._frequency(each)}: {each.failure}"
+        if not self.failures:
+            yield f"The recorded run was {self.recorded_verdict or 'never checked'}: it has no failure to reproduce."
+        for each in self.new_failures:
+            yield f"New failure{self._frequency(each)}: {each.failure}"
+        if self.inconclusive and self.runs > 1:
+            yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
+        if self.identical is not None:
+            yield f"The simulation {'is identical to' if self.identical else 'differs from'} the recording."
+        elif self.failures and not self.reproduced and self.runs == 1:
+            yield "Timing varies on real nodes: --runs 10 shows how often a failure recurs."
+
+    def _frequency(self, recurrence: Recurrence) -> str:
+        return f" ({recurrence.runs} of {self.runs} runs)" if self.runs > 1 else ""
+
+
+def compare_replays(
+    source: str,
+    recorded_run: Mapping[str, Any],
+    recorded_verdict: Mapping[str, Any],
+    verdicts: Sequence[Mapping[str, Any]],
+    scheduled_faults: int = 0,
+) -> Comparison:
+    """Compares the replays' verdicts with the recorded one, which is empty if the run was never checked."""
+    known = list(failure_groups(recorded_run, recorded_verdict))
+    recorded_count = len(known)
+    # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
+    replayed = [failure_groups(recorded_run, verdict) for verdict in verdicts]
+    for group in (group for groups in replayed for group in groups):
+        if not any(map(group.matches, known)):
+            known.append(group)
+    counts = [Recurrence(group.title, sum(any(map(group.matches, groups)) for groups in replayed)) for group in known]
+    runs = [RunFolder(Path(each["run"])).run() for each in verdicts if each.get("run") and not each.get("not_kept")]
+    digests = {mapping(run.get("simulation")).get("digest") for run in (recorded_run, *runs)}
+    identical = len(digests) == 1 if runs and None not in digests else None
+    warnings = list(_provenance_warnings(recorded_run, runs[0], identical)) if runs else []
+    effective = min(sum(kind["effective"] for kind in mappings(verdict.get("faults"))) for verdict in verdicts)
+    if effective < scheduled_faults and not identical:
+        where = " in one run" if len(verdicts) > 1 else ""
+        warnings.append(f"only {effective} of {scheduled_faults} scheduled faults took effect{where}.")
+    return Comparison(
+        source=source,
+        recorded_verdict=plain(recorded_verdict["verdict"], 20) if "verdict" in recorded_verdict else None,
+        runs=len(verdicts),
+        inconclusive=sum(verdict["verdict"] == Verdict.UNKNOWN for verdict in verdicts),
+        reproduced=any(count.runs for count in counts[:recorded_count]),
+        failures=counts[:recorded_count],
+        new_failures=counts[recorded_count:],
+        identical=identical,
+        warnings=warnings,
+    )
+
+
+def _image_ids(run: Mapping[str, Any]) -> str:
+    ids = {str(mapping(image).get("id")) for image in mapping(run.get("images")).values()}
+    return ", ".join(each.removeprefix("sha256:")[:12] for each in sorted(ids))
+
+
+def _provenance_warnings(
+    recorded: Mapping[str, Any], replay: Mapping[str, Any], identical: bool | None
+) -> Iterator[str]:
+    before, now = mapping(recorded.get("tested")), mapping(replay.get("tested"))
+    versions = [("raftstorm version", recorded.get("version"), replay.get("version"))]
+    versions += [(label, before.get(field), now.get(field)) for field, label in _PROVENANCE.items()]
+    versions.append(("image", _image_ids(recorded), _image_ids(replay)))
+    for label, old, new in versions:
+        if old and old != new:
+            width = 12 if label == _PROVENANCE["commit"] else 80
+            yield f"the {label} differs: recorded {plain(old)[:width]}, now {plain(new or 'unknown')[:width]}."
+    if not identical and before.get("commit") == now.get("commit") and False in (before.get("clean"), now.get("clean")):
+        yield "the tested sources may differ, because of uncommitted changes."

@@ -1,0 +1,169 @@
+"""Tests `raftstorm replay`: exactness, overrides, roles, warnings and untrusted recordings."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import raftstorm
+from raftstorm.harness.execution.replay.planning import plan_replay
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.simulation.record import record
+from raftstorm.results.replay_command import explicit_options, replay_command
+from raftstorm.results.store import RunFolder, create
+from tests.command import command
+from tests.paths import ROOT
+
+OPTIONS = {"cluster": "sim", "nodes": 3, "seed": 1, "workload": "register", "rate": 40}
+Replay = Callable[..., dict[str, Any]]
+
+
+@pytest.fixture(autouse=True)
+def working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def replay(capsys: pytest.CaptureFixture[str]) -> Replay:
+    """Replays a run and returns the comparison, with the exit code and the new run's folder."""
+
+    def run(folder: RunFolder, *flags: str) -> dict[str, Any]:
+        code = command("replay", str(folder.path), "--json", *flags)
+        out, err = capsys.readouterr()
+        assert out, err
+        verdict = json.loads(out.splitlines()[-1])
+        return {**verdict["replay"], "code": code, "folder": RunFolder(Path(verdict["run"]))}
+
+    return run
+
+
+@pytest.fixture
+def failing() -> RunFolder:
+    Path("kill.toml").write_text('[[fault]]\nat = 2\nfor = 0.5\nkind = "kill"\nvariant = "all"\n')
+    folder = raftstorm.run(**OPTIONS, bug="forget-vote", schedule="kill.toml", time_limit=5)
+    Path("kill.toml").unlink()
+    return folder
+
+
+def live(commands: str, *flags: str) -> RunFolder:
+    options = [f"--{name}={value}" for name, value in OPTIONS.items()]
+    words = [sys.executable, "-m", "raftstorm", "live", *options, *flags]
+    subprocess.run(words, input=commands.replace("; ", "\n").encode(), capture_output=True, check=False, timeout=300)
+    return raftstorm.read_run()
+
+
+def test_runs_counts_recurrences(failing: RunFolder, replay: Replay) -> None:
+    result = replay(failing, "--runs", "2")
+    assert (result["code"], result["identical"], result["warnings"]) == (1, True, [])
+    assert {failure["runs"] for failure in result["failures"]} == {2}
+
+
+def test_an_override_verifies_a_fix(failing: RunFolder, replay: Replay) -> None:
+    result = replay(failing, "--bug", "none")
+    assert (result["code"], result["reproduced"], result["identical"]) == (0, False, False)
+
+
+def test_another_failure_is_not_a_reproduction(failing: RunFolder, replay: Replay) -> None:
+    result = replay(failing, "--bug", "none", "--longest-gap", "0.1")
+    assert (result["code"], result["reproduced"], len(result["new_failures"])) == (1, False, 1)
+
+
+def test_version_and_commit_warnings(failing: RunFolder, replay: Replay) -> None:
+    failing.save_run(failing.run() | {"version": "0.0.1", "tested": {"commit": "abc"}})
+    version, commit = replay(failing)["warnings"]
+    assert version.startswith("the raftstorm version differs: recorded 0.0.1, now ")
+    assert commit.startswith("the tested commit differs: recorded abc, now ")
+
+
+def test_a_swarm_run_is_exact(replay: Replay) -> None:
+    assert replay(raftstorm.run(cluster="sim", seed=3, nodes=3, workload="all", rate=20, time_limit=4))["identical"]
+
+
+def test_an_interrupted_simulation_stops_at_the_same_time(replay: Replay) -> None:
+    folder = create(Path("runs"), "interrupted")
+    record(read_plan(OPTIONS), folder, tick=lambda phase, now_ns: now_ns > 2e9)
+    assert replay(folder)["folder"].run()["interrupted"] == folder.run()["interrupted"]
+
+
+def test_a_live_session_is_exact(replay: Replay) -> None:
+    folder = live("run 1s; step; ask n1 write x 1; cut leader; run 1s; pause n2; back; load 5; heal; run 1s")
+    assert [each["do"][0] for each in folder.run()["simulation"]["by_hand"]] == ["ask", "cut", "load", "heal", "stop"]
+    result = replay(folder)
+    assert result["identical"]
+    assert replay(result["folder"])["identical"]
+
+    run = folder.run()
+    run["simulation"]["by_hand"][0]["do"] = ["drop", "999999"]
+    folder.save_run(run)
+    incomplete = replay(folder)
+    assert incomplete["code"] == 2
+    assert "`drop 999999` could not be replayed" in incomplete["folder"].run()["trouble"]
+
+
+def test_a_failed_session_is_replayed_with_the_named_node(replay: Replay) -> None:
+    folder = live("run 2s; kill all --for 1s; run 3s", "--bug", "forget-vote")
+    assert replay(folder)["reproduced"]
+    shutil.copytree(ROOT / "node_image", "fixed", ignore=shutil.ignore_patterns("__pycache__"))
+    with Path("fixed/variants.py").open("a") as file:
+        file.write("\ndef variant(right, bugs):\n    return right\n")
+    result = replay(folder, "--node-source", "fixed")
+    assert (result["code"], result["reproduced"]) == (0, False)
+    assert shlex.split(replay_command(result["folder"].path))[-2:] == ["--node-source", "fixed"]
+
+
+def test_real_faults_keep_the_roles_and_names_that_the_user_gave(tmp_path: Path) -> None:
+    from raftstorm.testing import Cluster
+
+    cluster = Cluster(tmp_path / "real", {**OPTIONS, "cluster": "local"}, tmp_path, print)
+    try:
+        cluster.wait_until_up()
+        for words in (("pause", "n2"), ("cut", "leader"), ("kill", "leader")):
+            cluster.wait_leader()
+            cluster.do(*words)
+            cluster.do("undo")
+        cluster.stop()
+    finally:
+        cluster.close()
+    plan, _ = plan_replay(RunFolder(tmp_path / "real"), {}, tmp_path)
+    assert plan.script is not None
+    details = [fault.exact for fault in plan.script.faults]
+    assert details == [{"nodes": ["n2"]}, {"groups": [["leader"]]}, {"nodes": ["leader"]}]
+    assert not plan.experiment.steered
+    assert plan.experiment.time_limit < 600
+
+
+@pytest.mark.parametrize("option", ["node-source", "server", "image", "inventory", "system", "checker"])
+def test_recorded_code_is_not_run(option: str, failing: RunFolder, capsys: pytest.CaptureFixture[str]) -> None:
+    code = failing.path / "__init__.py"
+    code.write_text("open('executed', 'w').close()")
+    run = failing.run()
+    run["simulation"]["asked"][option] = {"checker": [str(code)], "node-source": str(code.parent)}.get(
+        option, str(code)
+    )
+    failing.save_run(run)
+    assert command("replay", str(failing.path)) == 3
+    assert f"was recorded with --{option} " in capsys.readouterr().err
+    assert not Path("executed").exists()
+
+
+def test_unknown_text_options_must_be_named() -> None:
+    code = {"compose": "up.yml", "node-command": "adapter", "system": "module:SYSTEM", "future-option": "x"}
+    assert explicit_options({**OPTIONS, **code, "bug": "forget-vote", "server": None}) == code
+
+
+@pytest.mark.parametrize("run", ["0_1_0/runs/local", "0_1_0_07b4c14/runs/local", "0_1_0_07b4c14/runs/live"])
+def test_released_runs_can_be_replayed(run: str, replay: Replay) -> None:
+    folder = RunFolder(ROOT / f"tests/released/version_{run}")
+    replayed = replay(folder, "--cluster", "sim")["folder"]
+    recorded_kinds, replayed_kinds = (
+        {kind["kind"] for kind in each.verdict()["faults"] if kind["effective"]} for each in (folder, replayed)
+    )
+    assert recorded_kinds == replayed_kinds != set()
