@@ -251,6 +251,8 @@ class Traits:
     """Where an unmodified image stores its data, if the volumes in the compose file do not make that clear."""
     omitted_operations: Sequence[str] = ()
     """Session methods that workloads must not call: "cas", "set_remove" or "set_contains"."""
+    needs_install: bool = False
+    """True if sessions rely on the configuration that `install` writes, which rules out a compose file."""
     client_only: bool = False
     """True if the system cannot install or start servers, so that they must come from a compose file."""
 

@@ -33,6 +33,10 @@ def _options(item: pytest.Item) -> dict[str, Any]:
         if marker.args:
             pytest.fail(f"The marker raftstorm takes options with names, like nodes=3, not {marker.args[0]!r}.", False)
         options |= marker.kwargs
+    if "system" in options:
+        from raftstorm.harness.plugins import register_system
+
+        options["system"] = register_system(options["system"])
     if options.setdefault("unknown", "fail") not in ("fail", "pass"):
         pytest.fail(f"unknown is to fail or to pass, not {options['unknown']!r}.", False)
     return options

@@ -59,7 +59,8 @@ COMMAND_GROUPS: Final = {
         "export": _CommandEntry("judging", "Export a history for Knossos or Elle."),
     },
     "Set up and learn": {
-        "doctor": _CommandEntry("maintenance", "Check this machine's prerequisites."),
+        "init": _CommandEntry("init", "Write a client template for your own system."),
+        "doctor": _CommandEntry("maintenance", "Check this machine, or a system under test."),
         "image": _CommandEntry("maintenance", "Build the node container image."),
         "clean": _CommandEntry("maintenance", "Remove what killed runs and --keep left behind."),
         "bugs": _CommandEntry("bugs", "List the bundled node's deliberate bugs, or hunt them."),

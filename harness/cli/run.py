@@ -53,7 +53,7 @@ from raftstorm.harness.run.config.plan import Plan
     help="sim: give each run a random subset and intensity of faults.  [default: with all kinds]",
 )
 @click.option("--fork", help="sim: SECONDS:SALT[:STREAM+...], comma-separated: reseed random streams at that time.")
-@click.option("--system", help="The system under test.  [default: raft]")
+@click.option("--system", help="The system under test: a name, FILE.py or module:NAME.  [default: raft]")
 @click.option("--nodes", type=int, help="Number of nodes.  [default: 5; ssh: all hosts]")
 @click.option("--concurrency", help="Client processes of each workload; 3n is three for each node.  [default: 2n]")
 @click.option("--rate", type=float, help="Total operations per second; 0 for no limit.  [default: 200]")

@@ -122,5 +122,7 @@ def _without(options: Mapping[str, Any], *names: str) -> dict[str, Any]:
 
 
 def _resolve_path(folder: Path, option: str, value: Any) -> Any:
-    is_path = isinstance(value, str) and (option in PATH_OPTIONS or (option == "system" and value.endswith(".py")))
+    is_path = isinstance(value, str) and (
+        option in PATH_OPTIONS or (option == "system" and (value.endswith(".py") or ".py:" in value))
+    )
     return str(folder / Path(value).expanduser()) if is_path else value

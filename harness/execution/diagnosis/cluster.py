@@ -20,6 +20,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.shell.server import printed
 from raftstorm.harness.system import READY, UNAVAILABLE, System, traits
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
@@ -74,7 +75,7 @@ class _Diagnosis:
             found += "" if healthy else f"; the cluster did not recover: {describe_nodes(self.monitor)}"
             hint = f"run with --nemesis {kind.name} to get the servers' logs, or leave this fault out"
             yield Check(item, ok and healthy, found, hint)
-        limitations = find_limitations(self.plan.experiment, self.plan.inventory)
+        limitations = find_limitations(self.plan.experiment, self.plan.inventory, self.plan.project)
         for name in plugins.names("fault"):
             if limitation := limitations.get(plugins.load("fault", name).needs):
                 yield Check(f"{name} fault", None, f"unsupported: {limitation[1]}")
@@ -99,9 +100,8 @@ class _Diagnosis:
         if status is not None:
             return Check(item, status.role != UNAVAILABLE, found, "the port is open: check connect() and status()")
         hint = f"the server must listen on port {node.layout.client_port}, and not only on localhost (see client_ports)"
-        with suppress(RaftstormError, KeyError):
-            log = await node.control.read_file(self.system.log_files(node)["node.log"])
-            found += "; its log ends with: " + " / ".join(log.decode(errors="replace").splitlines()[-3:])
+        with suppress(RaftstormError):
+            found += "; its log ends with: " + " / ".join((await printed(node)).splitlines())
         return Check(item, False, found, hint)
 
     async def _try_fault(self, kind: FaultKind) -> tuple[bool | None, str]:

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 def load_project(experiment: Experiment, *, nodes_given: bool) -> Project | None:
     """Returns the experiment's compose project, if it has one. Raises BadInput or CannotRun."""
+    declared = traits(plugins.load("system", experiment.system))
     if experiment.compose is None:
+        if declared.client_only:
+            raise BadInput(f"--system {experiment.system} is only a client: name its servers with --compose FILE.")
         if experiment.services:
             raise BadInput("--services selects services of a compose file: add --compose FILE.")
         return None
@@ -24,7 +27,12 @@ def load_project(experiment: Experiment, *, nodes_given: bool) -> Project | None
     for option in ("server", "node-source", "bug", "drift"):
         if getattr(experiment, option.replace("-", "_")):
             raise BadInput(f"--compose runs images unmodified, so it cannot be combined with --{option}.")
-    if traits(plugins.load("system", experiment.system)).source_directory is not None:
+    if declared.needs_install:
+        raise BadInput(
+            f"--system {experiment.system} relies on its own server configuration: "
+            "write a client for your cluster, starting with `raftstorm init --compose FILE`."
+        )
+    if declared.source_directory is not None:
         raise BadInput("--compose needs a client for your servers: add --system NAME or --system FILE.py.")
     from raftstorm.harness.cluster.docker.compose import read_project  # only such runs need a YAML parser
 

@@ -84,6 +84,7 @@ class NatsSystem(BaseSystem):
     read_modes: Sequence[str] = (LINEARIZABLE, STALE)
     client_ports: Sequence[int] = (4222,)
     peer_ports: Sequence[int] = (6222,)
+    needs_install: Final = True
     workloads: Sequence[str] = ("stream",)
     lacks: Mapping[str, str] = {
         "clocks": "NATS is a Go program and asks the kernel for the time, so libfaketime does not reach it",

@@ -20,6 +20,7 @@ SERVER: Final = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 class RabbitSystem(BaseSystem):
     name: str = "rabbitmq"
     packages: Sequence[str] = ("rabbitmq-server",)
+    needs_install: Final = True
     workloads: Sequence[str] = ("queue",)
     at_least_once: Final = True
     starts_within_s: Final = 90.0

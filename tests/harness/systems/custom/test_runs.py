@@ -81,3 +81,23 @@ def test_doctor_tries_operations_and_faults(tmp_path: Path, patch: str, failures
     checks = json.loads(out)["checks"]
     assert [(row["item"], row["found"], row["hint"]) for row in checks if row["ok"] is False] == failures
     assert {"node n1", "kill fault"} <= {row["item"] for row in checks if row["ok"]}
+
+
+def test_nightly_finds_the_system_next_to_its_configuration(tmp_path: Path) -> None:
+    (tmp_path / "ci").mkdir()
+    write_system(tmp_path / "ci")
+    options = {**dictionary.OPTIONS, "name": "mine", "system": "system.py:SYSTEM", "runs": 1, "time_limit": 2}
+    cell = "".join(f"{name.replace('_', '-')} = {json.dumps(value)}\n" for name, value in options.items())
+    (tmp_path / "ci/night.toml").write_text(f"[[cell]]\n{cell}")
+    code, out, err = run(tmp_path, "nightly", "ci/night.toml")
+    assert code == 0, out + err
+
+
+def test_the_pytest_fixture_runs_a_system_file(tmp_path: Path) -> None:
+    write_system(tmp_path)
+    (tmp_path / "test_mine.py").write_text(
+        "import pytest\n@pytest.mark.raftstorm(system='system.py', cluster='local', nodes=1)\n"
+        "def test_pause(raftstorm_cluster): raftstorm_cluster.pause('n1', seconds=0.3)"
+    )
+    code, out, err = finish(start(tmp_path, program="import pytest; raise SystemExit(pytest.main())"))
+    assert (code, "1 passed" in out) == (0, True), out + err

@@ -1,0 +1,68 @@
+"""The workflow and the examples of the guide "Test your own system"."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.config.loading import load_file, read_plan
+from tests.harness.whole_runs import run
+from tests.paths import ROOT, manual_page
+
+pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+EXAMPLES = ROOT / "docs/examples"
+GROUPS = 'groups = [["redis1"], ["redis2", "redis3"]]'
+
+
+def run_example(name: str, directory: Path, base: str, *options: str) -> dict[str, Any]:
+    shutil.copytree(EXAMPLES / name, directory, dirs_exist_ok=True)
+    command = ["run", "--compose=docker-compose.yml", "--system=system.py", "--seed=1", "--json", *options]
+    code, out, err = run(directory, *command, environment={"BASE": base})
+    assert code < 3, err
+    return json.loads(out.splitlines()[-1])
+
+
+@pytest.mark.parametrize(("name", "workload"), [("zookeeper", "register"), ("redis-sentinel", "set")])
+def test_each_client_is_short_and_needs_a_compose_file(name: str, workload: str) -> None:
+    path = EXAMPLES / name / "system.py"
+    assert len(path.read_text().splitlines()) <= 40
+    assert plugins.load("system", str(path)).workloads == [workload]
+    with pytest.raises(BadInput, match=r"only a client.*--compose"):
+        read_plan({"system": path})
+
+
+def test_the_guide_shows_the_real_client() -> None:
+    assert (EXAMPLES / "zookeeper/system.py").read_text() in manual_page("test-your-system.md").read_text()
+
+
+@pytest.mark.docker
+def test_init_writes_a_usable_experiment_and_never_overwrites(tmp_path: Path) -> None:
+    compose = str(EXAMPLES / "zookeeper/docker-compose.yml")
+    assert run(tmp_path, "init", "--compose", compose)[0] == 0
+    options = load_file("raftstorm.toml")
+    assert read_plan(options).node_names == ["zk1", "zk2", "zk3"]
+    assert plugins.load("system", "system.py").client_ports == (2181,)
+    with pytest.raises(BadInput, match="--compose"):
+        read_plan(options, {"system": "nats"})
+    Path("system.py").write_text("mine")
+    assert run(tmp_path, "init", "--compose", compose)[0] == 3
+    assert Path("system.py").read_text() == "mine"
+
+
+@pytest.mark.docker
+def test_redis_sentinel_loses_acknowledged_writes(tmp_path: Path, node_image: str) -> None:
+    Path("cut.toml").write_text('[[fault]]\nat = 4\nfor = 10\nkind = "partition"\n' + GROUPS)
+    verdict = run_example("redis-sentinel", tmp_path, node_image, "--schedule=cut.toml", "--time-limit=15")
+    assert "lost" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+def test_zookeeper_is_valid(tmp_path: Path, node_image: str) -> None:
+    assert run_example("zookeeper", tmp_path, node_image)["verdict"] == "valid"
