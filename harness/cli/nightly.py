@@ -122,7 +122,9 @@ def _resume(results: Path, path: str, shard: Shard, cluster: DaskCluster | None)
 def _check_workers(config: NightlyConfig, cluster: DaskCluster | None) -> None:
     if cluster is not None:
         for cell in config.cells:
-            cluster.check_backend(cell.experiment.cluster, f"Cell {cell.name}")
+            cluster.check_backend(
+                "compose" if cell.experiment.compose else cell.experiment.cluster, f"Cell {cell.name}"
+            )
 
 
 def _parse_budget(budget: str | None) -> float | None:

@@ -14,9 +14,9 @@ from raftstorm.harness.serve import asked
 from raftstorm.harness.serve.rendering import rendered
 from raftstorm.harness.serve.shelf import Shelf
 from raftstorm.harness.serve.watching import is_going_on
+from raftstorm.results.failure import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
-from raftstorm.results.nightly.journal_entry import ObservedFailure
 from raftstorm.results.store import RunFolder
 
 AT_ONCE: Final = 60

@@ -13,9 +13,9 @@ from raftstorm.checkers.wording import plainly
 from raftstorm.results.cause.stored import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import Failure, failure, texts_by_failure, with_rules
+from raftstorm.results.failure import Failure, ObservedFailure, failure, texts_by_failure, with_rules
 from raftstorm.results.figures import figures
-from raftstorm.results.nightly.journal_entry import ObservedFailure, Revision
+from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder, made_ns
 from raftstorm.results.text import printable

@@ -14,8 +14,6 @@ import msgspec
 
 from raftstorm.results.failure import Failure, FailureGroup, ObservedFailure, restore_groups
 
-__all__ = ["Bisection", "JournalEntry", "ObservedFailure", "Outcome", "Revision"]
-
 BUILD: Final = "build"
 """The checker name under which a node source that does not load is reported."""
 

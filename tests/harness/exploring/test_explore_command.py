@@ -25,7 +25,7 @@ from tests.paths import ROOT
 
 SMALL = ("--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--jobs", "1", "--workload", "register")
 LEARNED = ROOT / "tests" / "released" / "version_0_1_0" / "search-that-learned"
-"""Written by version 0.1.0, which could vary runs."""
+"""A search stored by the first release, which could fork earlier trials."""
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
 
@@ -76,7 +76,7 @@ def test_learn_option_has_no_effect(asked: str, output: bool, capsys: pytest.Cap
 
 
 def test_search_with_forks_resumes_with_the_next_seed(capsys: pytest.CaptureFixture[str]) -> None:
-    """Of its twelve runs nine had seeds of their own, 1 to 9; the others were variations."""
+    """The stored search has seeds 1 to 9, and three forks."""
     shutil.copytree(LEARNED, "learned")
     before = [*open_search(Path("learned")).journal.read()]
     assert explore("--resume", "learned", "--runs", "2", "--jobs", "1", "--json") in (0, 1)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
+import shutil
 import subprocess
 import sys
 import time
 from collections import Counter
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -67,9 +70,11 @@ def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str]) -> None:
     assert any(entry.canary and entry.outcome is Outcome.INVALID for entry in entries)
     assert all(
         entry.canary or entry.figures["throughput"] > 0 for entry in entries
-    )  # it may be found before anything is served
+    )  # the canary may fail before any operation completes
     assert all(entry.tested.raftstorm and entry.ended for entry in entries)
-    assert not [path for path in Path(response["night"], "runs").glob("*") if path.is_dir()]  # figures are enough
+    assert not [
+        path for path in Path(response["night"], "runs").glob("*") if path.is_dir()
+    ]  # valid runs are not stored
     assert command("nightly", "night.toml", "--resume") == 0
     assert journal() == entries
 
@@ -88,8 +93,11 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
         r"  replay \(1 fault, \d+ operations?, 3 nodes, [\d.]+ s\): raftstorm replay results/nights/\S+/failures/",
         replay,
     )
-    assert Path(replay.split()[-1], "schedule.toml").exists()
-    capsys.readouterr()
+    shutil.copytree(night / "failures", "download" / night / "failures")  # what the CI recipes upload
+    shutil.rmtree(night)
+    with chdir("download"):
+        assert command(*shlex.split(replay.partition(": raftstorm ")[2]), "--json") == 1
+    assert json.loads(capsys.readouterr().out.splitlines()[-1])["cause"]["rule"] == "votes-are-kept"
     assert command(*failed[-1].command.split()[1:], "--json") == 1
     again = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert again["anomalies"][0]["text"] == failed[-1].failures[0].text

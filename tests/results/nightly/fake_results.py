@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from raftstorm.results.failure import Failure
-from raftstorm.results.nightly.journal_entry import JournalEntry, ObservedFailure, Outcome, Revision
+from raftstorm.results.failure import Failure, ObservedFailure
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import JOURNAL
 
 STALE = Failure("raft", "register", "linearizable", "stale-read")
@@ -71,7 +71,7 @@ def night(
             run = valid_entry(rng, day, tested, cell, number, machine)
             outcome_rng = random.Random(f"{run.seed} {sources}") if run.backend == "sim" else rng
             found = tuple(
-                ObservedFailure(failure, f"{failure.kind}, told")
+                ObservedFailure(failure, f"{failure.kind}, details")
                 for failure, rate in (rates or {}).items()
                 if outcome_rng.random() < rate
             )

@@ -12,9 +12,10 @@ import msgspec
 import pytest
 
 from raftstorm.results.errors import StoreError
+from raftstorm.results.failure import ObservedFailure
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
-from raftstorm.results.nightly.journal_entry import JournalEntry, ObservedFailure, Outcome
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
@@ -62,7 +63,7 @@ def test_summaries(nights: tuple[Path, Path]) -> None:
         "NEW    stale read, 3 cells   10 of 119   0000001..0000002",
         "KNOWN  held twice, 3 cells   16 of 119   since 1 December, expected",
         "GONE?  lost write            3 of 120 before, 0 of 119 now; 42 more runs to confirm",
-        "stale read: stale-read, told",
+        "stale read: stale-read, details",
         f"  replay: raftstorm replay {artifact}",
     ]
     markdown = (second / "summary.md").read_text()
@@ -91,7 +92,7 @@ def test_result_without_failures(tmp_path: Path) -> None:
 def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
     folder = night(tmp_path, 1, runs=20)
     for index in range(20):
-        found = ObservedFailure(msgspec.structs.replace(STALE, kind=f"kind-{index}"), "told")
+        found = ObservedFailure(msgspec.structs.replace(STALE, kind=f"kind-{index}"), "details")
         change(folder, index, outcome=Outcome.INVALID, failures=(found,))
     text = write_outputs(folder, [], [])
     assert "and 13 more in index.html" in text
