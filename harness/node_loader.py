@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import lru_cache
 from importlib import import_module
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
@@ -54,8 +54,15 @@ def use_node_source(experiment: Experiment) -> Iterator[None]:
 def check(experiment: Experiment) -> None:
     """Simulates one fault-free second and raises BadInput if the node lacks an interface that the simulator needs.
 
-    A node that merely misbehaves is accepted: finding that is the job of the run.
+    A node that merely misbehaves is accepted: finding that is the job of the run. An adapter
+    (`--node-command`) must complete its handshake and support the requested faults.
     """
+    if experiment.node_command is not None:
+        from raftstorm.harness.simulation.implementations import open_implementation, restrict_faults
+
+        plan = create_plan(experiment)
+        with closing(open_implementation(plan)) as implementation:
+            restrict_faults(plan, implementation.features)
     with use_node_source(experiment):
         if (source := active_node_source()) is None:
             return

@@ -74,6 +74,7 @@ SEARCH: Final = (
     ("call-timeout", float, "How long a client waits for a response, in virtual seconds.  [default: 3]"),
     ("bug", str, "Start the nodes with a deliberate bug."),
     ("node-source", str, "Run the node from this folder instead of the bundled one."),
+    ("node-command", str, "Simulate another Raft library through this adapter command (raftstorm docs node-protocol)."),
 )
 """Options of `raftstorm run` that searches in the simulator share."""
 

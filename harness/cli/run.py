@@ -84,6 +84,9 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option("--runs", type=int, help="Number of runs; --seed is incremented for each.  [default: 1]")
 @click.option("--bug", help="Start the nodes with a deliberate bug.")
 @click.option("--node-source", help="Run the node from this folder instead of the image's copy.")
+@click.option(
+    "--node-command", help="Simulate another Raft library through this adapter command (raftstorm docs node-protocol)."
+)
 @click.option("--server", help="A server executable to run on the nodes, such as your own build of etcd.")
 @click.option("--image", help="A node image to use instead of the project's own.")
 @click.option("--name", help="The run's name.  [default: the time and the seed]")

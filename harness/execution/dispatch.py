@@ -41,7 +41,10 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
 
     Raises BadInput or CannotRun before anything is started.
     """
-    cluster, notice = choose_backend(options.get("cluster", AUTO), image=options.get("image") or options.get("compose"))
+    requested = options.get("cluster", AUTO)
+    if requested == AUTO and options.get("node-command") is not None:
+        requested = "sim"
+    cluster, notice = choose_backend(requested, image=options.get("image") or options.get("compose"))
     plan = read_plan(options, {"cluster": cluster})
     experiment = plan.experiment
     system = plugins.load("system", experiment.system)

@@ -132,6 +132,8 @@ class Pinpoint:
         current, recorded = version("raftstorm"), self._run.metadata.get("version")
         if (source := self._run.plan.experiment.node_source) is not None:
             return f"the node in {source} or raftstorm has changed"
+        if (command := self._run.plan.experiment.node_command) is not None:
+            return f"the adapter {command} is not deterministic, or it or raftstorm has changed"
         if current != recorded:
             return f"{written_by(recorded)} recorded it, and this is {current}"
         return "raftstorm or one of its dependencies has changed"

@@ -21,6 +21,8 @@ GIT_TIMEOUT_S: Final = 30.0
 
 def source_directory(experiment: Experiment) -> Path | None:
     """Return the directory from which the tested node runs, if it runs from source."""
+    if experiment.node_command is not None:
+        return None
     source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
     return None if source is None else Path(source)
 

@@ -6,6 +6,7 @@ table's name and the choices that vary, as in reads/register+bank/partition+kill
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import product
@@ -81,7 +82,7 @@ def _parse_names(option: str, value: Any) -> list[str]:
 def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool) -> Cell:
     if unsupported := next((option for option in table if option in UNSUPPORTED_OPTIONS), None):
         raise BadInput(f"{unsupported!r} is not allowed in a cell: {UNSUPPORTED_OPTIONS[unsupported]}")
-    options = dict(DEFAULTS) if table.get("cluster") == "sim" else {}
+    options = dict(DEFAULTS) if table.get("cluster") == "sim" or "node-command" in table else {}
     options |= {option: _resolve_path(folder, option, value) for option, value in table.items()}
     seed, runs = options.pop("seed", None), options.pop("runs")
     for option, value, minimum in (("seed", seed, 0), ("runs", runs, 1)):
@@ -121,7 +122,18 @@ def _without(options: Mapping[str, Any], *names: str) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name not in names}
 
 
+def _resolve_command(folder: Path, command: str) -> str:
+    """Make the words of a command that begin with ./ or ../ relative to `folder`."""
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise BadInput(f"'node-command' is not a valid command: {error}") from error
+    return shlex.join(str(folder.absolute() / word) if word.startswith(("./", "../")) else word for word in words)
+
+
 def _resolve_path(folder: Path, option: str, value: Any) -> Any:
+    if option == "node-command" and isinstance(value, str):
+        return _resolve_command(folder, value)
     is_path = isinstance(value, str) and (
         option in PATH_OPTIONS or (option == "system" and (value.endswith(".py") or ".py:" in value))
     )

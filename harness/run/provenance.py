@@ -22,6 +22,8 @@ _DETACHED: Final = "(detached)"
 def identify_system(experiment: Experiment) -> Revision:
     """Describes the system under test. Systems without local sources report their version during the run."""
     tested = Revision(system=experiment.system, raftstorm=version("raftstorm"))
+    if experiment.node_command is not None:
+        return tested
     source = experiment.node_source or traits(plugins.load("system", experiment.system)).source_directory
     return tested if source is None else with_git_state(tested, Path(source))
 

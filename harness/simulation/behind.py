@@ -6,11 +6,12 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import (
+    RaftState,
+)
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.world.virtual import NS
-from raftstorm.node_image.raft import Raft
 
-WITHIN: Final = 10.0
 WITHIN_S: Final = 3.0
 """Election timeouts, but at least so many seconds, until a follower that hears its leader is sent a piece of the
 snapshot that it needs. The leader notices at the next heartbeats, once the follower's disk lets it answer."""
@@ -37,11 +38,11 @@ class Behind:
             return None
         raft, now = leader.node.raft, self._cluster.world.now()
         for machine, follower in self._in_need(leader, raft):
-            pieces = self._cluster.safety.rules.offered.get((leader.name, machine.name), 0)
+            pieces = self._cluster.safety.rules.snapshot_chunks.get((leader.name, machine.name), 0)
             place = (leader.name, raft.term, machine.name)
             wait = before.get(place)
             self._waits[place] = wait = _Wait(now, pieces) if wait is None or wait.pieces < pieces else wait
-            longest_s = max(WITHIN * machine.config.election_timeout_s, WITHIN_S)
+            longest_s = max(self._cluster.implementation.timing.snapshot * machine.config.election_timeout_s, WITHIN_S)
             if now - wait.since > longest_s * NS and not self._told:
                 self._told = True
                 index = follower.last_index + 1
@@ -53,11 +54,13 @@ class Behind:
                 return what, {"node": leader.name, "follower": machine.name, **at}
         return None
 
-    def _in_need(self, leader: Machine, raft: Raft) -> Iterator[tuple[Machine, Raft]]:
+    def _in_need(self, leader: Machine, raft: RaftState) -> Iterator[tuple[Machine, RaftState]]:
         """Members that could get a snapshot."""
         for machine in self._cluster.running if raft.first_index > 1 else ():
             node = machine.node
-            if node is None or machine.paused or not node.started or machine.name not in raft.configuration.members:
+            if node is None or machine.paused or not node.started:
+                continue
+            if not raft.configuration.has_voter(machine.name) and machine.name not in raft.configuration.learners:
                 continue
             if node.raft.last_index < raft.first_index - 1 and self._nothing_hinders(leader, machine):
                 yield machine, node.raft

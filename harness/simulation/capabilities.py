@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
 
+from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Link, Stored
 from raftstorm.harness.on_nodes.hindrance import Hindrance, together
 from raftstorm.harness.shell.corruption import patterns, too_many
@@ -243,6 +244,8 @@ class SimulatedDisks(_OnMachines):
     async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
         details: dict[str, Any] = {}
         troubles: list[str] = []
+        if APPLICATION not in self.cluster.implementation.features:
+            return _evidence({}, ["an external node has no files of its own to corrupt"])
         among = patterns(SimulatedSystem(self.cluster), stored)
         if trouble := too_many({*self._damages, *names}, self.cluster.machines):
             return _evidence({}, [trouble])

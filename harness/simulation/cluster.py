@@ -15,6 +15,14 @@ import msgspec
 
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import Control, Finished, Node
+from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
+from raftstorm.harness.simulation.interface import (
+    LEADER,
+    Clocks,
+    Implementation,
+    NodeSettings,
+    RaftState,
+)
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.simulation.network import Network
 from raftstorm.harness.simulation.safety import Safety
@@ -23,9 +31,6 @@ from raftstorm.harness.system import Status
 from raftstorm.harness.systems.raft import RaftSystem
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
-from raftstorm.node_image.driver.config import NodeConfig
-from raftstorm.node_image.driver.effects import Clocks
-from raftstorm.node_image.raft import Raft, Role
 
 CLIENT_PORT: Final = 8000
 VERSION: Final = 1
@@ -56,17 +61,22 @@ class SimulatedCluster:
     def __init__(
         self,
         world: VirtualWorld,
-        configs: Mapping[str, NodeConfig],
+        configs: Mapping[str, NodeSettings],
         *,
         oscillators: Mapping[str, Oscillator] | None = None,
         witness: Witness | None = None,
+        implementation: Implementation | None = None,
     ) -> None:
         self.world = world
+        self.implementation: Implementation = implementation or BundledImplementation()
+        self.error: Exception | None = None
+        """The harness or adapter error that ended the run."""
         clocks = oscillators or {}
         fastest = max((clock.rate for clock in clocks.values()), default=1.0)
-        self.safety = Safety(world.now, world.halt, self._rafts, fastest)
+        self.safety = Safety(self.implementation, world.now, world.halt, self._rafts, fastest)
+        self.safety.application = self.implementation.application_checker(self.safety, next(iter(configs.values())))
         self.witness = witness
-        self.network = Network(world, world.random("network"), self._deliver, witness)
+        self.network = Network(world, world.random("network"), self.implementation.codec, self._deliver, witness)
         self.machines = {
             name: Machine(self, config, world.random(f"machine-{name}"), clocks.get(name, Oscillator()))
             for name, config in configs.items()
@@ -91,7 +101,7 @@ class SimulatedCluster:
     @property
     def leader(self) -> Machine | None:
         """The running leader of the highest term."""
-        leaders = [m for m in self.running if m.node is not None and m.node.raft.role is Role.LEADER]
+        leaders = [m for m in self.running if m.node is not None and m.node.raft.role == LEADER]
         return max(leaders, key=lambda m: m.node.raft.term if m.node else 0, default=None)
 
     def _deliver(self, sender: str, to: str, message: Any) -> None:
@@ -99,13 +109,18 @@ class SimulatedCluster:
         if machine is not None:
             machine.hear(sender, message)
 
-    def _rafts(self) -> list[tuple[Raft, Clocks]]:
+    def _rafts(self) -> list[tuple[RaftState, Clocks]]:
         return [(machine.node.raft, machine.clocks()) for machine in self.running if machine.node is not None]
 
     # What machines report
 
     def reply(self, machine: Machine, connection: int, response: dict[str, Any]) -> None:
         self.ports[machine.name].reply(connection, response)
+
+    def abort(self, error: Exception) -> None:
+        """Ends the run, even if the error was raised inside a task that would swallow it."""
+        self.error = self.error or error
+        self.world.halt()
 
     def ended(self, machine: Machine) -> None:
         self.ports[machine.name].hang_up()
@@ -137,12 +152,16 @@ class ClientPort:
         return client
 
     def requested(self, connection: int, line: bytes) -> None:
-        request, name, safety = _decode(line), self._machine.name, self._machine._around.safety
-        safety.rules.answers.asked(name, connection, request)
+        request, checker = _decode(line), self._machine._around.safety.application
 
         def ask(node: Any, clocks: Clocks) -> Any:
-            with safety.denials.asked(name, connection, request):
+            if checker is None:
                 return node.client_line(connection, request, clocks)
+            checker.on_request(self._machine.name, connection, request)
+            try:
+                return node.client_line(connection, request, clocks)
+            finally:
+                checker.on_request_handled()
 
         self._machine.give(ask)
 

@@ -1,4 +1,4 @@
-"""A simulation can be copied with everything that it knows: its process forks."""
+"""Process helpers for checkpointing a simulation by forking, since coroutines cannot be copied."""
 
 from __future__ import annotations
 
@@ -7,16 +7,25 @@ import os
 import signal
 from typing import Final
 
-_DIE_WITH_PARENT: Final = 1
-"""PR_SET_PDEATHSIG of Linux's prctl."""
+_PR_SET_PDEATHSIG: Final = 1
+_LIBC: Final = ctypes.CDLL(None)
 
 
 def fork() -> int:
-    """As os.fork does. The child dies with its parent, whoever ends that."""
+    """Like `os.fork`, but the child dies with its parent."""
     parent = os.getpid()
     child = os.fork()
     if child == 0:
-        ctypes.CDLL(None).prctl(_DIE_WITH_PARENT, signal.SIGKILL)
-        if os.getppid() != parent:  # it had died before
-            os._exit(1)
+        die_with_parent(parent)
     return child
+
+
+def die_with_parent(parent: int) -> None:
+    """Asks the kernel to kill this process when its parent exits."""
+    _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != parent:  # the parent exited before the call
+        os._exit(1)
+
+
+def current_cpu() -> int:
+    return int(_LIBC.sched_getcpu())

@@ -18,9 +18,13 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import (
+    FOLLOWER,
+    LEADER,
+    RaftState,
+)
 from raftstorm.harness.simulation.machine import Machine
-from raftstorm.harness.simulation.rules import has_quorum
-from raftstorm.node_image.raft import Raft, Role
+from raftstorm.harness.simulation.rules.seen import has_quorum
 
 State = tuple[Any, ...]
 
@@ -57,7 +61,7 @@ class Coverage:
         assert self._cluster is not None
         if event == "role":
             told = (facts["term"], facts["role"])
-            if self._told.get(node) == told and told[1] != Role.LEADER:
+            if self._told.get(node) == told and told[1] != LEADER:
                 return  # a follower's commit index follows its leader's
             self._told[node] = told
         now = self._cluster.world.now()
@@ -80,7 +84,7 @@ def abstract(cluster: SimulatedCluster) -> list[State]:
     last_terms = {raft.id: raft.term_at(raft.last_index) or 0 for raft in rafts}
     top_last = max(last_terms.values(), default=0)
     committed = len(cluster.safety.committed)
-    leaders = min(sum(raft.role is Role.LEADER for raft in rafts), MOST_LEADERS)
+    leaders = min(sum(raft.role == LEADER for raft in rafts), MOST_LEADERS)
     return [
         (leaders, DOWN)
         if machine.node is None
@@ -99,7 +103,7 @@ def abstract(cluster: SimulatedCluster) -> list[State]:
     ]
 
 
-_ROLES: Final = {role: number for number, role in enumerate(Role)}
+_ROLES: Final = {role: number for number, role in enumerate((FOLLOWER, "pre-candidate", "candidate", LEADER))}
 
 
 def _length_class(beyond: int) -> int:
@@ -115,17 +119,17 @@ def _lag_class(behind: int) -> int:
     return 2 if behind >= FAR else 1
 
 
-def _membership(raft: Raft) -> tuple[int, bool]:
+def _membership(raft: RaftState) -> tuple[int, bool]:
     """Voter, learner or neither; and whether it knows of a change in progress."""
     configuration = raft.configuration
     if raft.id in configuration.voters:
-        return 2, configuration.is_joint
-    return int(raft.id in configuration.learners), configuration.is_joint
+        return 2, bool(configuration.outgoing)
+    return int(raft.id in configuration.learners), bool(configuration.outgoing)
 
 
-def _reach(cluster: SimulatedCluster, machine: Machine, raft: Raft) -> int:
+def _reach(cluster: SimulatedCluster, machine: Machine, raft: RaftState) -> int:
     """Whether a quorum runs, hears it and is heard by it. Not computed for followers, since it takes a while."""
-    if raft.role is Role.FOLLOWER:
+    if raft.role == FOLLOWER:
         return NEVER_ASKED
     hears = cluster.network.hears
     name = machine.name

@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.simulation.bundled.commands import is_command, parse_request
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.insight import whom
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft.client import RaftKeyValue
 from raftstorm.harness.workload import Workload, owner
-from raftstorm.node_image import raftctl
 
 SESSION: Final = "you"
 PATIENCE_S: Final = 30.0
@@ -48,7 +48,7 @@ class Guest:
     def ask(self, words: Sequence[str], tell: Callable[[str], object]) -> str:
         """Sends a request; `tell` gets the answer, in words."""
         node, request = self._meant(words)
-        if request["op"] in raftctl.COMMANDS and "seq" not in request:
+        if is_command(request) and "seq" not in request:
             self._count += 1
             request |= {"session": SESSION, "seq": self._count, "opened": 0}
         if "seq" in request:
@@ -66,10 +66,10 @@ class Guest:
                 raise BadInput("You have sent no command yet that could be sent again.")
             return node, dict(self._last)
         try:
-            request = raftctl.request(words[1:])
+            request = parse_request(words[1:])
         except ValueError as error:
             raise BadInput(f"A node does not understand that: {error}.") from error
-        if request["op"] in raftctl.COMMANDS:
+        if is_command(request):
             self._check_keys(request)
         if request.get("mode") == "sequential" and not request["min_index"]:
             request["min_index"] = self._newest

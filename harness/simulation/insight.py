@@ -7,10 +7,13 @@ from typing import Any, Final
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import role_of, roles
 from raftstorm.harness.run.steering.parser import unknown
+from raftstorm.harness.simulation.bundled.commands import describe_command
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import (
+    COMMAND,
+    NOOP,
+)
 from raftstorm.harness.simulation.post import Post
-from raftstorm.node_image.raft import EntryKind
-from raftstorm.node_image.replica.command import Operation, decode
 
 SHOWN: Final = 8
 """Entries of a log, from its end."""
@@ -67,10 +70,6 @@ def entry_words(cluster: SimulatedCluster, index: int, term: int) -> str:
     if written is None:
         return "part of a snapshot"
     kind, data = written
-    if kind != EntryKind.COMMAND:
-        return "a new leader's first entry" if kind == EntryKind.NOOP else "another membership"
-    command = decode(data)
-    what = Operation(command.operation).name.lower().replace("_", " ")
-    expected = f" if it is {command.second}" if command.operation == Operation.CAS else ""
-    session = f"  (request {command.seq} of session {command.session})" if command.session else ""
-    return " ".join(filter(None, [what, command.key, f"= {command.value}{expected}"])) + session
+    if kind != COMMAND:
+        return "a new leader's first entry" if kind == NOOP else "another membership"
+    return describe_command(data)

@@ -16,28 +16,19 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.disk import Disk, DiskError
+from raftstorm.harness.simulation.interface import (
+    Clocks,
+    CorruptStorage,
+    Effect,
+    Implementation,
+    Node,
+    NodeSettings,
+)
 from raftstorm.harness.simulation.network import Network
-from raftstorm.harness.simulation.safety import Safety
+from raftstorm.harness.simulation.safety import Safety, Violation
 from raftstorm.harness.simulation.witness import Witness
 from raftstorm.harness.world.virtual import NS, VirtualWorld
-from raftstorm.node_image.driver.config import NodeConfig
-from raftstorm.node_image.driver.effects import (
-    Clocks,
-    Effect,
-    Remove,
-    Replace,
-    Reply,
-    Send,
-    Sync,
-    Trace,
-    Truncate,
-    Write,
-)
-from raftstorm.node_image.driver.node import Node
-from raftstorm.node_image.driver.wire import PeerMessage
-from raftstorm.node_image.storage import Corrupt
 
 Feed = Callable[[Node, Clocks], list[Effect]]
 
@@ -81,9 +72,14 @@ class Surroundings(Protocol):
     def witness(self) -> Witness | None: ...
     def ended(self, machine: Machine) -> None: ...
 
+    @property
+    def implementation(self) -> Implementation: ...
+
+    def abort(self, error: Exception) -> None: ...
+
 
 class Machine:
-    def __init__(self, around: Surroundings, config: NodeConfig, rng: Random, oscillator: Oscillator) -> None:
+    def __init__(self, around: Surroundings, config: NodeSettings, rng: Random, oscillator: Oscillator) -> None:
         self.name = config.node
         self.config = config
         self.node: Node | None = None
@@ -137,11 +133,12 @@ class Machine:
         self._wake_at = inf
         try:
             rng = self._world.adopt(f"machine-{self.name}", Random(self._rng.getrandbits(64)))
-            node = Node(self.config, self.disk.read(), rng, self.clocks())
+            files = self.disk.read()
+            node = self._around.implementation.create_node(self.config, files, rng, self.clocks(), self._around.safety)
         except DiskError as error:
             self.say(f"ERROR   files: the process ends: {error}")
             return False
-        except Corrupt as error:
+        except CorruptStorage as error:
             level = "ERROR   " if self.damaged else "CRITICAL"
             self.say(f"{level} storage: the node must not start: {error}")
             return False
@@ -151,16 +148,17 @@ class Machine:
         self.node = node
         self.say(f"INFO    raft: start: term {node.raft.term}, applied {node.replica.applied}")
         self._tell("start", term=node.raft.term)
-        self._take(node, Node.start)
+        self._take(node, type(node).start)
         if self.node is node:  # it has written down what it has recovered
-            self._around.safety.watch(node)
+            self._around.implementation.observe(node, files, self._around.safety)
+            self._around.safety.compare_state(node)
         return True
 
     def write_down(self) -> None:
         """A last line in its trace: the run ends here."""
         if self.node is not None and not self.paused:
             for effect in self.node.stop(self.clocks()):
-                if type(effect) is Trace:
+                if type(effect).__name__ == "Trace":
                     self._trace(self.node, effect)
 
     def kill(self) -> None:
@@ -180,7 +178,7 @@ class Machine:
         files = len(self.disk.read())
         self.disk.wipe()
         self.config = replace(self.config, voters=voters)
-        self._around.safety.rules.replaced(self.name)
+        self._around.safety.rules.on_replace(self.name)
         return files
 
     def _end(self) -> None:
@@ -218,12 +216,11 @@ class Machine:
 
     # Inputs
 
-    def hear(self, sender: str, message: PeerMessage) -> None:
+    def hear(self, sender: str, message: Any) -> None:
         """A peer's message."""
 
         def receive(node: Node, clocks: Clocks) -> list[Effect]:
-            self._around.safety.rules.hears(node.raft, sender, message, clocks)
-            self._around.safety.requests.hears(node, sender, message, clocks)
+            self._around.safety.on_receive(node, sender, message, clocks)
             return node.peer_message(sender, message, clocks)
 
         self.give(receive)
@@ -245,7 +242,7 @@ class Machine:
     def _take(self, node: Node, feed: Feed) -> None:
         try:
             effects = feed(node, self.clocks())
-            self._around.safety.saw_step(node)
+            self._around.safety.on_step(node)
             if self._around.witness is not None:
                 self._tell_state(node)
             self._carry_out(node, effects)
@@ -253,27 +250,25 @@ class Machine:
             self.say(f"ERROR   files: the process ends: {error}")
             self.kill()
         except Exception as error:
-            if _is_lack(error):
-                raise BadInput(f"The simulator needs what the node in --node-source lacks: {error}.") from error
-            if not self._is_own(error):
-                raise
             self._say_failed(error)
             self.kill()
         self._wake_later()
 
     def _say_failed(self, error: Exception) -> None:
+        """Logs an exception of the node under test, and re-raises any other."""
+        if isinstance(error, Violation):
+            raise error
+        if not self._around.implementation.is_node_failure(error):
+            self._around.abort(error)
+            raise error
         self.say("CRITICAL the node failed\n" + "".join(traceback.format_exception(error)).rstrip())
 
     def _tell_state(self, node: Node) -> None:
-        state = (node.raft.term, node.raft.role.value, node.raft.commit)
+        state = (node.raft.term, node.raft.role, node.raft.commit)
         if state != self._told:
             self._told = state
             term, role, commit = state
-            self._tell("role", term=term, role=role, commit=commit)
-
-    def _is_own(self, error: Exception) -> bool:
-        """Whether the node caused it: onlookers raise Violation, which ends the run."""
-        return not self._around.safety.is_finding(error)
+            self._tell("role", term=term, role=role.value, commit=commit)
 
     def _wake_later(self) -> None:
         node = self.node
@@ -294,7 +289,7 @@ class Machine:
             return
         self._wake_at = inf
         if node.deadline() <= self.clocks().monotonic:
-            self._take(node, Node.tick)
+            self._take(node, type(node).tick)
         else:
             self._wake_later()
 
@@ -307,7 +302,7 @@ class Machine:
                     self._fail_power()
                     return
                 self.crash_in -= 1
-            _CARRY_OUT[type(effect)](self, node, effect)
+            _CARRY_OUT[type(effect).__name__](self, node, effect)
             if self.node is not node:
                 return
 
@@ -315,47 +310,53 @@ class Machine:
         self.say("INFO    machine: the power fails")
         self.lose_power(tear)
 
-    def _send(self, node: Node, effect: Send) -> None:
-        self._around.safety.saw_send(self.name, effect.peer, effect.message)
+    def _send(self, node: Node, effect: Effect) -> None:
+        self._around.safety.on_send(self.name, effect.peer, effect.message)
         self._around.network.send(self.name, effect.peer, effect.message)
 
-    def _reply(self, node: Node, effect: Reply) -> None:
-        safety = self._around.safety
-        safety.denials.answered(self.name, effect.connection, effect.response)
-        safety.rules.answers.given(self.name, node.replica.applied, effect.connection, effect.response)
+    def _reply(self, node: Node, effect: Effect) -> None:
+        if (application := self._around.safety.application) is not None:
+            application.on_response(self.name, node.replica.applied, effect.connection, effect.response)
         self._around.reply(self, effect.connection, effect.response)
 
-    def _write(self, node: Node, effect: Write) -> None:
+    def _write(self, node: Node, effect: Effect) -> None:
         self.disk.write(effect.file, effect.data)
 
-    def _sync(self, node: Node, effect: Sync) -> None:
+    def _sync(self, node: Node, effect: Effect) -> None:
         size = self.disk.begin_sync(effect.file)
         if self.crash_torn and self.disk.can_tear(effect.file):
             self._fail_power(tear=effect.file)
             return
-        handed = self._around.safety.rules.handed(self.name)
+        handed = self._around.safety.rules.last_ready(self.name)
         self._when_done(node, self.speed.sync_s, effect.token, partial(self._synced, effect.file, size, handed))
 
     def _synced(self, file: str, size: int, handed: int) -> None:
         self.disk.synced(file, size)
-        self._around.safety.rules.synced(self.name, handed)
+        self._around.safety.rules.on_synced(self.name, handed)
 
-    def _replace(self, node: Node, effect: Replace) -> None:
+    def _replace(self, node: Node, effect: Effect) -> None:
         self.disk.begin_replace(effect.file, effect.data)
         done = partial(self.disk.replaced, effect.file, effect.data)
         self._when_done(node, self.speed.replace_s, effect.token, done)
 
-    def _truncate(self, node: Node, effect: Truncate) -> None:
+    def _truncate(self, node: Node, effect: Effect) -> None:
         self.disk.truncate(effect.file, effect.size)
         self.cut_tails += 1
 
-    def _remove(self, node: Node, effect: Remove) -> None:
+    def _remove(self, node: Node, effect: Effect) -> None:
         self.disk.remove(effect.file)
         self.removed_segments += 1
 
-    def _trace(self, node: Node, effect: Trace) -> None:
+    def _trace(self, node: Node, effect: Effect) -> None:
         clocks = {"mono": self._world.now(), "wall": int(self.clocks().wall * NS)}
         self.traces.append(msgspec.json.encode({**clocks, **effect.record, "pid": self.pid}))
+
+    def _restart(self, node: Node, effect: Effect) -> None:
+        self.say(f"INFO    machine: restarting: {effect.reason}")
+        pending_power_fault = self.crash_in, self.crash_torn
+        self.kill()
+        self.start()
+        self.crash_in, self.crash_torn = pending_power_fault
 
     def _when_done(self, node: Node, typical_s: float, token: int, done: Callable[[], None]) -> None:
         delay = int(typical_s * NS * (0.5 + self._rng.random()))
@@ -374,19 +375,14 @@ class Machine:
         self.give(lambda node, clocks: node.synced(token, clocks))
 
 
-_CARRY_OUT: Final[dict[type, Callable[[Machine, Node, Any], None]]] = {
-    Send: Machine._send,
-    Reply: Machine._reply,
-    Write: Machine._write,
-    Sync: Machine._sync,
-    Replace: Machine._replace,
-    Truncate: Machine._truncate,
-    Remove: Machine._remove,
-    Trace: Machine._trace,
+_CARRY_OUT: Final[dict[str, Callable[[Machine, Node, Any], None]]] = {
+    "Send": Machine._send,
+    "Reply": Machine._reply,
+    "Write": Machine._write,
+    "Sync": Machine._sync,
+    "Replace": Machine._replace,
+    "Truncate": Machine._truncate,
+    "Remove": Machine._remove,
+    "Trace": Machine._trace,
+    "Restart": Machine._restart,
 }
-
-
-def _is_lack(error: Exception) -> bool:
-    """Whether the simulator failed to find something that the bundled node has."""
-    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
-    return isinstance(error, AttributeError) and frame.f_globals["__name__"].startswith(f"{__package__}.")

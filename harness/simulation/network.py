@@ -14,16 +14,17 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from random import Random
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance
+from raftstorm.harness.simulation.interface import (
+    MessageCodec,
+)
 from raftstorm.harness.simulation.witness import Witness
 from raftstorm.harness.world.virtual import NS, VirtualWorld
-from raftstorm.node_image.driver.wire import PeerMessage, decode, encode
-from raftstorm.node_image.replica.messages import ReplicaMessage
 
-Deliver = Callable[[str, str, PeerMessage], None]
+Deliver = Callable[[str, str, Any], None]
 
 
 class Gate(Protocol):
@@ -60,9 +61,12 @@ class _Direction:
 class Network:
     """`deliver(sender, to, message)` is called for each message that arrives."""
 
-    def __init__(self, world: VirtualWorld, rng: Random, deliver: Deliver, witness: Witness | None = None) -> None:
+    def __init__(
+        self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, witness: Witness | None = None
+    ) -> None:
         self._world = world
         self._rng = rng
+        self._codec = codec
         self._deliver = deliver
         self._witness = witness
         self._directions: dict[tuple[str, str], _Direction] = {}
@@ -78,13 +82,13 @@ class Network:
             direction = self._directions[sender, to] = _Direction()
         return direction
 
-    def send(self, sender: str, to: str, message: PeerMessage) -> None:
+    def send(self, sender: str, to: str, message: Any) -> None:
         self.sent += 1
         number = self.sent
         if self._witness is not None:
             self._witness.sent(number, sender, to, message)
         if self._cached[0] is not message:  # one object goes to many peers
-            self._cached = (message, encode(message))
+            self._cached = (message, self._codec.encode(message))
         data = self._cached[1]
         direction = self.direction(sender, to)
         if direction.clogs:
@@ -92,9 +96,7 @@ class Network:
         elif direction.hindrance is FREE:
             self._post(direction, sender, to, number, data, self._fair_delay())
         else:
-            copies = (
-                1 if isinstance(message, ReplicaMessage) else 1 + (self._rng.random() < direction.hindrance.duplicate)
-            )
+            copies = 1 + (self._codec.may_duplicate(message) and self._rng.random() < direction.hindrance.duplicate)
             self._brave(direction, sender, to, number, data, copies)
 
     def _fair_delay(self) -> int:
@@ -139,7 +141,7 @@ class Network:
         direction.heard = self._world.now()
         if self._witness is not None:
             self._witness.delivered(number, sender, to)
-        self._deliver(sender, to, decode(data))
+        self._deliver(sender, to, self._codec.decode(data))
 
     def _lose(self, number: int, sender: str, to: str) -> None:
         if self._witness is not None:

@@ -1,71 +1,67 @@
-"""A node's Raft that shows to an observer what it does, before its node acts on it.
+"""Makes the bundled node's Raft report its observations, using only its public methods.
 
-It is a class of its own in the place of the node's, because a Raft has no room for another attribute.
+Released nodes construct their own Raft and offer no hook, so the object is given a subclass after construction.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
-from typing import Protocol
+from collections.abc import Mapping, Sequence
+from typing import Final
 
-from raftstorm.harness.simulation.rules import Rules
-from raftstorm.harness.simulation.rules.denials import Denials
+from raftstorm.harness.simulation.interface import Observations
+from raftstorm.node_image import storage
+from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import Entry, Raft, Ready, Snapshot
 
-
-class Observer(Protocol):
-    rules: Rules
-    denials: Denials
-    transfers: dict[str, tuple[int, float]]
-
-    def saw_ready(self, raft: Raft, ready: Ready) -> None: ...
-    def saw_snapshot(self, raft: Raft, snapshot: Snapshot) -> None: ...
+TAIL_ENTRIES: Final = 64
+"""The number of entries that are verified after a restart. A crash damages only the end of a log."""
 
 
-def observed(safety: Observer, kind: type[Raft]) -> type[Raft]:
-    class ObservedRaft(kind):  # type: ignore[valid-type, misc]
+def instrumented(base: type[Raft], observations: Observations) -> type[Raft]:
+    class InstrumentedRaft(base):  # type: ignore[valid-type, misc]
         __slots__ = ()
 
         def ready(self) -> Ready | None:
-            ready = kind.ready(self)
+            ready = base.ready(self)
             if ready is not None:
-                safety.saw_ready(self, ready)
+                observations.on_ready(self, ready)
             return ready
 
         def persisted(self, number: int) -> None:
-            safety.rules.saw_persisted(self, number)
-            kind.persisted(self, number)
+            observations.on_persisted(self, number)
+            base.persisted(self, number)
 
         def compact(self, snapshot: Snapshot) -> None:
-            safety.saw_snapshot(self, snapshot)
-            kind.compact(self, snapshot)
+            observations.on_snapshot(self, snapshot)
+            base.compact(self, snapshot)
 
         def read_index(self, context: int, now: float) -> None:
-            safety.rules.saw_read(self, context)
-            kind.read_index(self, context, now)
+            observations.on_read(self, context)
+            base.read_index(self, context, now)
 
         def propose(self, data: Sequence[bytes], now: float) -> list[tuple[int, int]]:
-            places = kind.propose(self, data, now)
-            safety.denials.proposed(places)
-            return places
+            positions = base.propose(self, data, now)
+            observations.on_propose(positions)
+            return positions
 
         def transfer_leadership(self, to: str, now: float) -> None:
-            kind.transfer_leadership(self, to, now)
-            safety.transfers[self.id] = (self.term, now)
+            base.transfer_leadership(self, to, now)
+            observations.on_transfer(self, now)
 
         def lease_read(self, now: float, wall: float = 0.0) -> int | None:
-            index = kind.lease_read(self, now, wall)
+            index = base.lease_read(self, now, wall)
             if index is not None:
-                safety.rules.saw_lease(self, index, now, wall)
+                observations.on_lease_read(self, index, now, wall)
             return index
 
-    return ObservedRaft
+    return InstrumentedRaft
 
 
-def newest_entries(raft: Raft, count: int) -> Sequence[Entry]:
-    """At most this many, from the end of its log. None of a node of somebody's own that keeps its log elsewhere."""
-    with suppress(AttributeError):
-        first = max(raft.last_index - count + 1, raft.first_index)
-        return raft._state.log.slice(first, count, 1 << 62)[0]
-    return ()
+def recovered_tail(node: Node, files: Mapping[str, bytes]) -> Sequence[Entry]:
+    """Returns the last entries that a newly started node has recovered from `files`."""
+    if hasattr(node.raft, "last_entries"):
+        return node.raft.last_entries(TAIL_ENTRIES)
+    # Copies of older releases do not expose their log, so their recovery is run a second time.
+    from raftstorm.node_image.variants import variant
+
+    return variant(storage.recover, node.config.bugs)(files).entries[-TAIL_ENTRIES:]

@@ -7,10 +7,8 @@ from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.messages import MessageLog, words
+from raftstorm.harness.simulation.messages import MessageLog
 from raftstorm.harness.world.virtual import NS
-from raftstorm.node_image.driver.wire import encode
-from raftstorm.node_image.raft.messages import VoteResponse
 
 LATELY_NS: Final = NS
 """Whoever waits for an election gives the nodes so much time after somebody meddled."""
@@ -25,13 +23,11 @@ class Letter:
     to: str
     message: Any
     sent_ns: int
+    words: str
+    """A short description of the message."""
     held: bool = False
     data: bytes | None = None
     """Of one that has come, and is not let in."""
-
-    @property
-    def words(self) -> str:
-        return words(self.message)
 
     def __str__(self) -> str:
         return f"{self.number}  {self.sender} -> {self.to}  {self.words}{'  (held)' if self.held else ''}"
@@ -65,7 +61,7 @@ class Post(MessageLog):
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         super().sent(number, sender, to, message)
-        self.under_way[number] = Letter(number, sender, to, message, self.now())
+        self.under_way[number] = Letter(number, sender, to, message, self.now(), self._describe(message))
 
     def delivered(self, number: int, sender: str, to: str) -> None:
         super().delivered(number, sender, to)
@@ -73,8 +69,10 @@ class Post(MessageLog):
         if letter is None:  # the second copy of one that was doubled
             return
         self.arrived = letter
-        if isinstance(letter.message, VoteResponse) and letter.message.granted:
-            self._voters.setdefault((to, letter.message.term), set()).add(sender)
+        assert self._cluster is not None
+        summary = self._cluster.implementation.codec.summarize(letter.message)
+        if summary.kind == "vote_response" and not summary.reject:
+            self._voters.setdefault((to, summary.term), set()).add(sender)
 
     def lost(self, number: int, sender: str, to: str) -> None:
         super().lost(number, sender, to)
@@ -116,7 +114,7 @@ class Post(MessageLog):
         letter = self._touch(number)
         assert self._cluster is not None
         self._settled.add(number)
-        data = encode(letter.message) if letter.data is None else letter.data
+        data = self._cluster.implementation.codec.encode(letter.message) if letter.data is None else letter.data
         self._cluster.network.arrive(letter.sender, letter.to, number, data)
 
     def let_go(self) -> None:

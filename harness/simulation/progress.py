@@ -13,16 +13,15 @@ Nothing is said while somebody leads whose quorum is hindered: its entries may b
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import (
+    RaftState,
+)
 from raftstorm.harness.simulation.machine import Machine
-from raftstorm.harness.simulation.rules import has_quorum
+from raftstorm.harness.simulation.rules.seen import has_quorum
 from raftstorm.harness.world.virtual import NS
-from raftstorm.node_image.raft import Raft
-
-WITHIN: Final = 12.0
-"""Election timeouts until something is committed. An undisturbed election takes one to two, and few are split."""
 
 
 class Stall(NamedTuple):
@@ -66,7 +65,10 @@ class Progress:
             return None
         now = self._cluster.world.now()
         for name in able:
-            if now - self._calm[name].since > WITHIN * sound[name].config.election_timeout_s * NS:
+            if (
+                now - self._calm[name].since
+                > self._cluster.implementation.timing.progress * sound[name].config.election_timeout_s * NS
+            ):
                 return self._told(sound[name], self._calm[name], leader)
         return None
 
@@ -114,12 +116,12 @@ class Progress:
         return Stall("somebody-is-elected", how, at)
 
 
-def _raft(machine: Machine) -> Raft:
+def _raft(machine: Machine) -> RaftState:
     assert machine.node is not None
     return machine.node.raft
 
 
-def _has_committed_all(raft: Raft) -> bool:
+def _has_committed_all(raft: RaftState) -> bool:
     return raft.commit == raft.last_index
 
 
@@ -133,6 +135,6 @@ def _has_its_quorum(machine: Machine, others: Iterable[Machine], leads: bool) ->
     return raft.configuration.has_voter(machine.name) and has_quorum(raft.configuration, voters)
 
 
-def _end_of_log(raft: Raft) -> tuple[int, int]:
+def _end_of_log(raft: RaftState) -> tuple[int, int]:
     """What voters compare (paper, 5.4.1)."""
     return raft.term_at(raft.last_index) or 0, raft.last_index

@@ -98,6 +98,8 @@ def _run(plan: Plan, folder: RunFolder, simulated: Simulated, command: str) -> d
             "digest": simulated.digest,
             "drawn": simulated.drawn,
             "findings": msgspec.to_builtins(simulated.findings),
+            "implementation": simulated.implementation,
+            "invariants": simulated.invariants,
             "messages": simulated.messages,
             "steps": simulated.steps,
         },

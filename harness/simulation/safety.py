@@ -6,26 +6,35 @@ at the step that causes it, and the cost of a step does not grow with the run.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from hashlib import blake2b
 from math import inf
-from typing import Any, Final, NamedTuple, NoReturn
+from struct import Struct
+from typing import Any, Final, NamedTuple
 
-from raftstorm.harness.simulation.observed import newest_entries, observed
+from raftstorm.checkers.raft_invariants import APPLICATION, describe_violation, not_applicable
+from raftstorm.harness.simulation.interface import (
+    COMMAND,
+    LEADER,
+    ApplicationChecker,
+    Clocks,
+    Committed,
+    Entry,
+    Implementation,
+    Node,
+    RaftState,
+    Ready,
+    Snapshot,
+)
 from raftstorm.harness.simulation.rules import Rules
-from raftstorm.harness.simulation.rules.denials import Denials
-from raftstorm.harness.simulation.rules.expiry import Expiry
 from raftstorm.harness.simulation.rules.requests import Requests
-from raftstorm.harness.simulation.rules.stated import told
-from raftstorm.harness.simulation.rules.states import running_hash as hash_of
-from raftstorm.node_image.driver.effects import Clocks
-from raftstorm.node_image.driver.node import Node
-from raftstorm.node_image.driver.wire import PeerMessage
-from raftstorm.node_image.raft import Entry, EntryKind, Raft, Ready, Role, Snapshot
-from raftstorm.node_image.raft.messages import RequestVote
 
 COMPLETE: Final = "leaders-are-complete"
 NEWEST: Final = 64
 """Entries that are compared when a node starts: a crash harms only the end of a log."""
+
+
+_position: Final = Struct("<QQB").pack
 
 
 class Violation(AssertionError):
@@ -43,14 +52,6 @@ class Broken(NamedTuple):
 Notice = Callable[[Broken], object]
 
 
-class Committed(NamedTuple):
-    entry: Entry
-    term: int
-    """The term of the leader that committed it."""
-    time: int
-    """When the first node applied it."""
-
-
 class Safety:
     """`now`: the time (ns). `found` is called at the first violation. `running`: every node's Raft, with its clocks.
     `fastest`: how many seconds the fastest of these counts in a true one.
@@ -60,11 +61,17 @@ class Safety:
 
     def __init__(
         self,
+        implementation: Implementation,
         now: Callable[[], int],
         found: Callable[[], object] = lambda: None,
-        running: Callable[[], Iterable[tuple[Raft, Clocks]]] = tuple,
+        running: Callable[[], Iterable[tuple[RaftState, Clocks]]] = tuple,
         fastest: float = 1.0,
     ) -> None:
+        self.not_applicable = not_applicable(implementation.features)
+        self.fastest_clock = fastest
+        self.application: ApplicationChecker | None = None
+        self._summarize = implementation.codec.summarize
+        self._is_application = APPLICATION in implementation.features
         self._now = now
         self._found = found
         self._running = running
@@ -75,10 +82,8 @@ class Safety:
         self.leaders: dict[int, str] = {}
         self.committed: list[Committed] = []
         """Entry i is at place i - 1."""
-        self.rules = Rules(self._broken, self._noted, self.committed, self._has_stored)
-        self.requests = Requests(self._noted)
-        self.denials = Denials(self._noted, self.committed)
-        self._expiry = Expiry(self._noted, fastest)
+        self.rules = Rules(implementation, self.fail, self.note, self.committed)
+        self.requests = Requests(self.note)
         self.steps = 0
         """Inputs of nodes after which everything was checked."""
         self.hand_overs: set[tuple[str, int]] = set()
@@ -87,39 +92,60 @@ class Safety:
         """For each leader that has begun to hand over: its term, and when that was by its monotonic clock."""
         self.installed = 0
         """Snapshots that came over the network."""
-        self._entries: dict[tuple[int, int], tuple[EntryKind, int | None, bytes]] = {}
+        self._entries: dict[tuple[int, int], tuple[int, int | None, bytes]] = {}
         """(index, term) -> kind, the previous entry's term, data."""
         self._hashes: dict[int, str] = {}
         self._checked: dict[str, int] = {}
         """For each node: the last index whose hash was compared."""
         self._led: dict[str, tuple[int, int, int]] = {}
-        self._observed: dict[type[Raft], type[Raft]] = {}
-        self._session_ttl_entries = 0
         self._restored: Snapshot | None = None
         """The snapshot that the node which acts just now has installed."""
 
-    def watch(self, node: Node) -> None:
-        """From now on every Ready of it is checked, before the node acts on it."""
-        raft, kind = node.raft, type(node.raft)
-        if kind not in self._observed:
-            self._observed[kind] = observed(self, kind)
-        raft.__class__ = self._observed[kind]
-        self._session_ttl_entries = node.config.session_ttl_entries
-        self.saw_start(raft, node.config.raft.lease_s)
-        self._compare(node)
+    def on_receive(self, node: Node, sender: str, message: Any, clocks: Clocks) -> None:
+        summary = self._summarize(message)
+        self.rules.on_receive(node.raft, sender, summary, clocks)
+        self.requests.on_receive(node, sender, summary, clocks)
 
-    def is_finding(self, error: BaseException) -> bool:
-        return isinstance(error, Violation)
+    def on_persisted(self, raft: RaftState, number: int) -> None:
+        self.rules.on_persisted(raft, number)
+
+    def on_propose(self, positions: Sequence[tuple[int, int]]) -> None:
+        if self.application is not None:
+            self.application.on_propose(positions)
+
+    def on_read(self, raft: RaftState, context: int) -> None:
+        self.rules.on_read(raft, context)
+
+    def on_lease_read(self, raft: RaftState, index: int, monotonic: float, wall: float) -> None:
+        self.rules.on_lease_read(raft, index, monotonic, wall)
+
+    def on_transfer(self, raft: RaftState, now: float) -> None:
+        self.transfers[raft.id] = (raft.term, now)
+
+    def on_apply(self, raft: RaftState, applied: int, entries: Sequence[Entry]) -> None:
+        """Checks entries before a state machine of the harness, which is at `applied`, receives them."""
+        for expected, entry in enumerate(entries, applied + 1):
+            if entry.index != expected:
+                rule = "every-entry-is-applied" if entry.index > expected else "commits-in-order"
+                self.fail(
+                    rule,
+                    f"{raft.id} applies entry {entry.index} after entry {expected - 1}",
+                    node=raft.id,
+                    index=expected,
+                )
+            if self.written(entry.index, entry.term) != (entry.kind, entry.data):
+                what = f"{raft.id} applies an entry {entry.index} of term {entry.term} that no node has stored"
+                self.fail("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
 
     def written(self, index: int, term: int) -> tuple[int, bytes] | None:
         """Kind and data of an entry that a node has stored."""
         known = self._entries.get((index, term))
         return None if known is None else (known[0], known[2])
 
-    def saw_ready(self, raft: Raft, ready: Ready) -> None:
-        self.rules.saw_ready(raft, ready)
-        self.requests.saw_ready(ready)
-        if raft.role is Role.LEADER:
+    def on_ready(self, raft: RaftState, ready: Ready) -> None:
+        self.rules.on_ready(raft, ready)
+        self.requests.on_ready(ready)
+        if raft.role == LEADER:
             self._leads(raft, ready.entries)
         if ready.entries:
             self._log_matching(raft, ready.entries)
@@ -132,69 +158,82 @@ class Safety:
             known = self.committed[index - 1].entry.term if index <= len(self.committed) else None
             if known != term:
                 what = f"{raft.id} installs a snapshot of a log that never was"
-                self._broken("snapshot-of-no-log", what, node=raft.id, index=index, term=term)
+                self.fail("snapshot-of-no-log", what, node=raft.id, index=index, term=term)
 
-    def saw_step(self, node: Node) -> None:
+    def on_step(self, node: Node) -> None:
         """After every input of a node."""
         self.steps += 1
-        self.rules.saw_step()
-        self.requests.saw_step(node)
+        self.rules.on_step()
+        self.requests.on_step(node)
         if self._restored is not None:
             self._replaces_its_state(node, self._restored)
             self._restored = None
-        self._compare(node)
+        self.compare_state(node)
 
     def _replaces_its_state(self, node: Node, snapshot: Snapshot) -> None:
         """It has just installed the snapshot."""
         if node.replica.applied == snapshot.index and node.replica.snapshot_data() != snapshot.data:
             name = node.raft.id
             what = f"{name} has installed a snapshot up to entry {snapshot.index}, and has another state than that"
-            self._broken("snapshots-replace-the-state", what, node=name, index=snapshot.index)
+            self.fail("snapshots-replace-the-state", what, node=name, index=snapshot.index)
 
-    def _compare(self, node: Node) -> None:
+    def compare_state(self, node: Node) -> None:
         """Its running hash with that of the others at the same index."""
         index = node.replica.applied
         before = self._checked.get(node.raft.id)
         if before == index:
             return
         self._checked[node.raft.id] = index
-        running_hash = node.replica.applied_hash
-        known = self._hashes.setdefault(index, running_hash)
-        if known != running_hash:
-            self._applies_something_else(node.raft.id, before, index, running_hash)
+        digest = node.replica.applied_hash
+        known = self._hashes.setdefault(index, digest)
+        if known != digest:
+            self._applies_something_else(node.raft.id, before, index, digest)
 
-    def saw_send(self, sender: str, to: str, message: PeerMessage) -> None:
+    def on_send(self, sender: str, to: str, message: Any) -> None:
         """A message that has left its node."""
-        self.rules.saw_send(sender, to, message)
-        if type(message) is RequestVote and message.transfer:
+        message = self._summarize(message)
+        self.rules.on_send(sender, to, message)
+        if message.transfer:
             self.hand_overs.add((sender, message.term))
 
-    def _applies_something_else(self, node: str, before: int | None, index: int, running_hash: str) -> None:
+    def _applies_something_else(self, node: str, before: int | None, index: int, digest: str) -> None:
         """Since it had applied the log up to `before`."""
         if before is not None and before < index <= len(self.committed):
             entries = [committed.entry for committed in self.committed[before:index]]
             for place, left_out in enumerate(entries[:NEWEST]):
                 rest = entries[:place] + entries[place + 1 :]
-                if hash_of(self._hashes[before], rest) == running_hash:
+                if running_hash(self._hashes[before], rest) == digest:
                     what = f"{node} has applied the log up to entry {index}, and left out entry {left_out.index}"
-                    self._broken("every-entry-is-applied", what, node=node, index=left_out.index, applied=index)
-        self._broken("same-state", f"{node} applied something else up to entry {index}", node=node, index=index)
+                    self.fail("every-entry-is-applied", what, node=node, index=left_out.index, applied=index)
+        self.fail("same-state", f"{node} applied something else up to entry {index}", node=node, index=index)
 
-    def saw_start(self, raft: Raft, lease_s: float = inf) -> None:
+    def on_start(self, raft: RaftState, recovered: Sequence[Entry] = (), lease_s: float = inf) -> None:
         self._checked.pop(raft.id, None)
-        self.rules.saw_start(raft, lease_s)
-        for entry in newest_entries(raft, NEWEST):
+        self.rules.on_start(raft, lease_s)
+        if not self._is_application:
+            self._forget_unpersisted_terms(raft)
+        for entry in recovered:
             known = self._entries.get((entry.index, entry.term))
             if known is None or (known[0], known[2]) != (entry.kind, entry.data):
                 what = f"{raft.id} starts again with another entry {entry.index} of term {entry.term} than "
                 what += "anybody had stored" if known is None else "was stored there"
-                self._broken("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
+                self.fail("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
 
-    def saw_snapshot(self, raft: Raft, snapshot: Snapshot) -> None:
+    def on_snapshot(self, raft: RaftState, snapshot: Snapshot) -> None:
         """One that the node has made, and stored."""
-        self.rules.saw_snapshot(raft, snapshot, self._session_ttl_entries)
+        if self.application is not None:
+            self.application.on_snapshot(raft.id, snapshot)
+        self.rules.on_snapshot(raft, snapshot)
 
-    def _leads(self, raft: Raft, entries: tuple[Entry, ...]) -> None:
+    def _forget_unpersisted_terms(self, raft: RaftState) -> None:
+        """A sole voter may lead before its term is durable. If it crashes first, that term has had no effect."""
+        for term in [term for term, leader in self.leaders.items() if leader == raft.id and term > raft.term]:
+            del self.leaders[term]
+            self._led.pop(raft.id, None)
+            self.rules.forget_leader(term)
+            self._entries = {key: entry for key, entry in self._entries.items() if key[1] != term}
+
+    def _leads(self, raft: RaftState, entries: Sequence[Entry]) -> None:
         leader = self.leaders.get(raft.term)
         if leader is None:
             self.leaders[raft.term] = raft.id
@@ -202,27 +241,27 @@ class Safety:
             self._leases_are_over(raft)
         if leader not in (None, raft.id):
             what = f"{leader} and {raft.id} both lead term {raft.term}"
-            self._broken("one-leader-a-term", what, node=raft.id, other=leader, term=raft.term)
+            self.fail("one-leader-a-term", what, node=raft.id, other=leader, term=raft.term)
         self._leader_append_only(raft, entries)
 
-    def _leases_are_over(self, elected: Raft) -> None:
+    def _leases_are_over(self, elected: RaftState) -> None:
         """No other node may still answer reads by a lease of an older term (dissertation 6.4.1)."""
         for raft, clocks in self._running():
-            if raft.role is Role.LEADER and raft.term < elected.term:
+            if raft.role == LEADER and raft.term < elected.term:
                 if raft.lease_read(clocks.monotonic, clocks.wall) is None:
                     continue
                 what = f"{elected.id} leads term {elected.term}, and {raft.id} still has a lease of term {raft.term}"
                 terms = {"term": raft.term, "other": elected.id, "other_term": elected.term}
-                self._broken("lease-is-over-first", what, node=raft.id, **terms)
+                self.fail("lease-is-over-first", what, node=raft.id, **terms)
 
-    def _leader_completeness(self, raft: Raft) -> None:
+    def _leader_completeness(self, raft: RaftState) -> None:
         least = self._must_hold(raft.term)
         if raft.last_index < least:
             what = (
                 f"{raft.id} leads term {raft.term} with a log up to entry {raft.last_index}, though entry {least} is "
             )
             at = {"term": raft.term, "last_index": raft.last_index, "committed": least}
-            self._broken(COMPLETE, f"{what}committed", node=raft.id, **at)
+            self.fail(COMPLETE, f"{what}committed", node=raft.id, **at)
         if not least or raft.term_at(least) in (None, self.committed[least - 1].entry.term):
             return  # the same entry stands behind equal logs: log matching has been checked
         for index in range(max(raft.first_index, 1), least + 1):
@@ -231,7 +270,7 @@ class Safety:
                 what = (
                     f"{raft.id} leads term {raft.term} without entry {index} of term {entry.term}, which is committed"
                 )
-                self._broken(COMPLETE, what, node=raft.id, term=raft.term, index=index, entry_term=entry.term)
+                self.fail(COMPLETE, what, node=raft.id, term=raft.term, index=index, entry_term=entry.term)
 
     def _must_hold(self, term: int) -> int:
         """The last index committed by a leader of an earlier term."""
@@ -240,7 +279,7 @@ class Safety:
                 return committed.entry.index
         return 0
 
-    def _leader_append_only(self, raft: Raft, entries: tuple[Entry, ...]) -> None:
+    def _leader_append_only(self, raft: RaftState, entries: Sequence[Entry]) -> None:
         """`entries`: those that it has just added."""
         term, last_index, last_term = self._led.get(raft.id, (0, 0, 0))
         if term == raft.term:
@@ -248,10 +287,10 @@ class Safety:
             kept = kept and (not entries or entries[0].index > last_index)
             if not kept:
                 what = f"{raft.id} changed its log while it led term {term}"
-                self._broken("leader-only-appends", what, node=raft.id, term=term, last_index=last_index)
+                self.fail("leader-only-appends", what, node=raft.id, term=term, last_index=last_index)
         self._led[raft.id] = (raft.term, raft.last_index, raft.term_at(raft.last_index) or 0)
 
-    def _log_matching(self, raft: Raft, entries: tuple[Entry, ...]) -> None:
+    def _log_matching(self, raft: RaftState, entries: Sequence[Entry]) -> None:
         previous = raft.term_at(entries[0].index - 1)
         for entry in entries:
             new = (entry.kind, previous, entry.data)
@@ -259,39 +298,49 @@ class Safety:
             same = known[0] == new[0] and known[2] == new[2] and (known[1] == new[1] or None in (known[1], new[1]))
             if not same:
                 what = f"{raft.id} stores another entry {entry.index} of term {entry.term} than others have"
-                self._broken("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
+                self.fail("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
             if known[1] is None:
                 self._entries[entry.index, entry.term] = new
             previous = entry.term
 
-    def _commits(self, raft: Raft, entry: Entry) -> None:
+    def _commits(self, raft: RaftState, entry: Entry) -> None:
         if entry.index == len(self.committed) + 1:
             self.committed.append(Committed(entry, raft.term, self._now()))
-            self.rules.answers.commits(entry)
-            self._expiry.commits(entry, self._now())
+            if self.application is not None:
+                self.application.on_commit(entry, self._now())
         if entry.index > len(self.committed):
             what = f"{raft.id} commits entry {entry.index}, and nobody has committed entry {len(self.committed) + 1}"
-            self._broken("commits-in-order", what, node=raft.id, index=entry.index, last=len(self.committed))
+            self.fail("commits-in-order", what, node=raft.id, index=entry.index, last=len(self.committed))
         known = self.committed[entry.index - 1].entry
         if known != entry:
             what = f"{raft.id} commits another entry {entry.index} than others have committed there"
             terms = {"term": raft.term, "entry_term": entry.term, "committed_term": known.term}
-            self._broken("committed-for-good", what, node=raft.id, index=entry.index, **terms)
+            self.fail("committed-for-good", what, node=raft.id, index=entry.index, **terms)
 
-    def _has_stored(self, index: int, holds: Callable[[bytes], bool]) -> bool:
+    def has_stored(self, index: int, holds: Callable[[bytes], bool]) -> bool:
         """Whether some node has stored such a command at this index."""
         return any(
-            at == index and kind is EntryKind.COMMAND and holds(data)
-            for (at, _), (kind, _, data) in self._entries.items()
+            at == index and kind == COMMAND and holds(data) for (at, _), (kind, _, data) in self._entries.items()
         )
 
-    def _noted(self, rule: str, what: str, **details: Any) -> None:
-        if rule not in self._noticed:
+    def note(self, rule: str, what: str, **details: Any) -> None:
+        if rule not in self._noticed and rule not in self.not_applicable:
             self._noticed.add(rule)
-            self.notice(Broken(rule, told(rule, what), details))
+            self.notice(Broken(rule, describe_violation(rule, what), details))
 
-    def _broken(self, rule: str, what: str, **details: Any) -> NoReturn:
-        text = told(rule, what)
+    def fail(self, rule: str, what: str, **details: Any) -> None:
+        if rule in self.not_applicable:
+            return
+        text = describe_violation(rule, what)
         self.violation = self.violation or Broken(rule, text, details)
         self._found()
         raise Violation(text)
+
+
+def running_hash(before: str, entries: Sequence[Entry]) -> str:
+    """As docs/reference/trace-format.md defines it."""
+    running = bytes.fromhex(before)
+    for entry in entries:
+        position = _position(entry.term, entry.index, entry.kind)
+        running = blake2b(running + position + entry.data, digest_size=len(running)).digest()
+    return running.hex()

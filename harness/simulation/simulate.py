@@ -23,6 +23,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.harness.errors import CannotRun, HealFailed
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.run.checking.completeness import Finding
@@ -42,6 +43,10 @@ from raftstorm.harness.script import Script
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
+from raftstorm.harness.simulation.implementations import open_implementation, restrict_faults, supported_kinds
+from raftstorm.harness.simulation.interface import (
+    Implementation,
+)
 from raftstorm.harness.simulation.messages import Onlooker
 from raftstorm.harness.simulation.safety import Violation
 from raftstorm.harness.simulation.themes import Theme, draw_theme
@@ -68,6 +73,9 @@ class Simulated:
     findings: list[Finding] = field(default_factory=list)
     drawn: dict[str, Any] = field(default_factory=dict)
     """What the swarm drew, for people."""
+    implementation: str = ""
+    invariants: dict[str, Any] = field(default_factory=dict)
+    """Statements of the `checked` invariants and reasons for the `not_applicable` ones, by id."""
     interrupted: Interrupted | None = None
     states: States | None = None
     """What each node held at the end. None: the run did not get there."""
@@ -99,7 +107,18 @@ class Simulation:
         tick: Tick = lambda phase, time: False,
         world: VirtualWorld | None = None,
         steered: bool = False,
+        implementation: Implementation | None = None,
     ) -> None:
+        self._tick = tick
+        self._steered = steered
+        self._implementation = implementation or open_implementation(plan)
+        try:
+            self._prepare(restrict_faults(plan, self._implementation.features), witness, world)
+        except BaseException:
+            self._implementation.close()
+            raise
+
+    def _prepare(self, plan: Plan, witness: Onlooker | None, world: VirtualWorld | None) -> None:
         experiment = plan.experiment
         assert experiment.seed is not None
         self._world = VirtualWorld(experiment.seed, forks=experiment.forks) if world is None else world
@@ -109,12 +128,14 @@ class Simulation:
         if experiment.swarm:
             rng_of_faults = self._world.random("swarm-faults")
             theme = draw_theme(rng_of_faults, plan.kinds)
-            plan = _drawn_plan(rng_of_faults, plan, theme)
+            plan = _drawn_plan(rng_of_faults, plan, theme, leases="leases" in self._implementation.features)
         self._plan, experiment = plan, plan.experiment
         names = plan.node_names
         configs = swarm.configurations(rng, names, experiment.bug, theme, **experiment.node_config)
         oscillators = swarm.oscillators(rng, names, experiment.drift, theme)
-        self.cluster = SimulatedCluster(self._world, configs, oscillators=oscillators, witness=witness)
+        self.cluster = SimulatedCluster(
+            self._world, configs, oscillators=oscillators, witness=witness, implementation=self._implementation
+        )
         self.cluster.safety.notice = lambda broken: self._find("promise", broken.rule, broken.text, **broken.details)
         if witness is not None:
             witness.attend(self.cluster)
@@ -122,8 +143,12 @@ class Simulation:
         for machine in self.cluster.machines.values():
             machine.speed = machine.usual_speed = speed
         self.outcome = Simulated(experiment, plan.script, drawn=_drawn(configs[names[0]], speed))
-        self._tick = tick
-        self._steered = steered
+        skipped = self.cluster.safety.not_applicable
+        self.outcome.implementation = self._implementation.name
+        self.outcome.invariants = {
+            "checked": {rule: invariant.text for rule, invariant in INVARIANTS.items() if rule not in skipped},
+            "not_applicable": skipped,
+        }
         self.conductor: Coordinator | None = None
         """Set from the main phase on."""
         self.recorder = MemoryRecorder(self._world.now)
@@ -135,6 +160,8 @@ class Simulation:
         try:
             self._world.run(self._live())
         except (Halted, Violation):
+            if self.cluster.error is not None:
+                raise self.cluster.error from None
             assert self.cluster.safety.violation is not None
             rule, text, details = self.cluster.safety.violation
             self._find("safety", rule, text, **details)
@@ -144,6 +171,8 @@ class Simulation:
             self._find("liveness", "somebody-is-elected", str(error))
         except HealFailed as error:
             self._find("liveness", "everything-heals", str(error))
+        finally:
+            self._implementation.close()
         return self._collect()
 
     async def _live(self) -> None:
@@ -157,7 +186,11 @@ class Simulation:
         with self._phase("waiting for a leader"):
             await wait_leader(world, monitor, LEADER_DEADLINE_S)
         stage = Environment(world, system, cluster.nodes, capabilities(cluster))
-        by_hand = swarm.simulated(kinds_for(stage.capabilities)) if self._steered else None
+        by_hand = (
+            swarm.simulated(supported_kinds(kinds_for(stage.capabilities), cluster.implementation.features))
+            if self._steered
+            else None
+        )
         self.conductor = conductor = Coordinator(self._plan, stage, monitor, self.recorder, self._phase, by_hand)
         await conductor.run()
         if not conductor.caught_up:
@@ -229,10 +262,10 @@ class Simulation:
 WALL_BASE_NS: Final = 1_700_000_000 * NS
 
 
-def _drawn_plan(rng: Random, plan: Plan, theme: Theme | None) -> Plan:
+def _drawn_plan(rng: Random, plan: Plan, theme: Theme | None, *, leases: bool) -> Plan:
     kinds = swarm.some_kinds(rng, plan.kinds, theme)
     workloads = swarm.some_workloads(rng, plan.workloads)
-    read_mode = swarm.read_mode(rng)
+    read_mode = swarm.read_mode(rng) if leases else None
     concurrency = swarm.concurrency(rng, theme)
     asked = plan.experiment
     experiment = msgspec.structs.replace(
@@ -258,5 +291,7 @@ def _digest(outcome: Simulated) -> str:
         digest.update(b"".join(lines) + b"\0")
     for log in outcome.logs.values():
         digest.update("\n".join(log).encode() + b"\0")
-    digest.update(f"{outcome.messages} {outcome.end} {outcome.findings}".encode())
+    # The text of a finding is left out: a quoted panic can contain addresses and thread ids.
+    findings = [(finding.kind, finding.rule, finding.time) for finding in outcome.findings]
+    digest.update(f"{outcome.messages} {outcome.end} {findings}".encode())
     return digest.hexdigest()

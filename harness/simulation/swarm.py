@@ -16,10 +16,13 @@ from typing import Any, Final
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.some_variants import SomeVariants
 from raftstorm.harness.run.config.clock_drift import clock_rates
+from raftstorm.harness.simulation.bundled.implementation import node_settings
+from raftstorm.harness.simulation.interface import (
+    NodeSettings,
+)
 from raftstorm.harness.simulation.machine import DiskSpeed, Oscillator
 from raftstorm.harness.simulation.themes import ELECTION_TIMEOUTS_S, Theme
 from raftstorm.harness.workload import Workload
-from raftstorm.node_image.driver.config import NodeConfig
 
 KIND_SHARE: Final = 0.55
 VARIANT_SHARE: Final = 0.6
@@ -88,18 +91,18 @@ def concurrency(rng: Random, theme: Theme | None = None) -> str:
 
 def configurations(
     rng: Random, names: Sequence[str], bug: str | None, theme: Theme | None = None, **told: Any
-) -> dict[str, NodeConfig]:
+) -> dict[str, NodeSettings]:
     """The same for all nodes except the name. `told`: options that are not drawn. Snapshots, segments and pieces are
     usually small: events that are rare in a large log happen all the time in a small one. The part of the log that is
     kept behind a snapshot depends on the number of entries between two snapshots. Usually it is short, so that
     returning nodes get a snapshot; with a theme, always."""
     election_timeout_s = (theme and theme.election_timeout_s) or rng.choice(ELECTION_TIMEOUTS_S)
     # Timeouts are relative to the node's own default, so that a commit that changes it shows up in simulations.
-    election_timeout_s *= NodeConfig(node=names[0], peers=frozenset(names)).election_timeout_s / max(
+    election_timeout_s *= node_settings(node=names[0], peers=frozenset(names)).election_timeout_s / max(
         ELECTION_TIMEOUTS_S
     )
     every = 4 if theme else rng.choice((4, 4, 20, 60, 10_000))
-    shared = NodeConfig(
+    shared = node_settings(
         node=names[0],
         peers=frozenset(names),
         bug=bug,

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.node_image.raft import ChangeRefused, Role
+from raftstorm.harness.simulation.interface import (
+    LEADER,
+)
 
 MARGIN_S: Final = 0.02
 
@@ -23,11 +25,10 @@ class Transfers:
             if machine.node is None or machine.paused:
                 continue
             raft, now = machine.node.raft, machine.clocks().monotonic
-            if raft.role is not Role.LEADER or raft.term != term:
+            if raft.role != LEADER or raft.term != term:
                 continue
-            if now - began > machine.config.election_timeout_s + MARGIN_S:
-                try:
-                    raft.propose((), now)  # no command: it is only asked
-                except ChangeRefused:
-                    what = f"{name}, leading term {term}, has taken no commands for {now - began:.1f} s, to hand over"
-                    yield what, {"node": name, "term": term}
+            implementation = self._cluster.implementation
+            limit_s = implementation.timing.transfer * machine.config.election_timeout_s + MARGIN_S
+            if now - began > limit_s and implementation.refuses_proposals(machine.node, now):
+                what = f"{name}, leading term {term}, has refused commands for {now - began:.1f} s during a transfer"
+                yield what, {"node": name, "term": term}

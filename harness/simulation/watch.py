@@ -14,21 +14,20 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any, Final, Protocol
 
+from raftstorm.checkers.raft_invariants import describe_violation
 from raftstorm.harness.simulation.behind import Behind
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import (
+    LEADER,
+    Node,
+)
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.progress import Progress
-from raftstorm.harness.simulation.rules import has_quorum
-from raftstorm.harness.simulation.rules.stated import told
+from raftstorm.harness.simulation.rules.seen import has_quorum
 from raftstorm.harness.simulation.transfers import Transfers
 from raftstorm.harness.world.virtual import NS
-from raftstorm.node_image.driver.node import Node
-from raftstorm.node_image.raft import Role
 
 LOOK_S: Final = 0.1
-PATIENCE: Final = 4.0
-"""Election timeouts since a quorum could last have answered. A leader checks its quorum once in each, so it may take
-two to notice; and its clock may be slow."""
 
 
 CLOCKS_DIFFER: Final = 1.07
@@ -62,6 +61,7 @@ class Watch:
         self._progress = Progress(cluster)
 
     async def run(self) -> None:
+        checks_progress = "a-majority-is-enough" not in self._cluster.safety.not_applicable
         while True:
             await self._cluster.world.sleep(LOOK_S)
             for machine in self._cluster.machines.values():
@@ -71,12 +71,13 @@ class Watch:
                 self._tell("who-is-behind-gets-a-snapshot", *left)
             for waits in self._transfers.look():
                 self._tell_once("transfers-are-given-up", *waits)
-            if (stall := self._progress.look(self._leader())) is not None:
+            if checks_progress and (stall := self._progress.look(self._leader())) is not None:
                 self._tell_once(*stall)
             self._look_for_disturbers()
 
     def _tell(self, rule: str, what: str, details: Mapping[str, Any]) -> None:
-        self._find(rule, told(rule, what), **details)
+        if rule not in self._cluster.safety.not_applicable:
+            self._find(rule, describe_violation(rule, what), **details)
 
     def _tell_once(self, rule: str, what: str, details: Mapping[str, Any]) -> None:
         if rule not in self._told:
@@ -88,7 +89,7 @@ class Watch:
         leaders = [
             (node.raft.term, machine.name)
             for machine, node in self._servers()
-            if node.raft.role is Role.LEADER and machine.name not in self._alone_since
+            if node.raft.role == LEADER and machine.name not in self._alone_since
         ]
         return self._cluster.machines[max(leaders)[1]] if leaders else None
 
@@ -108,7 +109,7 @@ class Watch:
     def _look_at_its_lease(self, machine: Machine) -> None:
         """Whether it is over when it has to be, if that is before the next look."""
         node = machine.node
-        if node is None or machine.paused or node.raft.role is not Role.LEADER:
+        if node is None or machine.paused or node.raft.role != LEADER:
             return
         left_s = self._cluster.safety.rules.lease_ends(machine.name) - machine.clocks().monotonic
         if 0 < left_s < LOOK_S * CLOCKS_DIFFER:
@@ -125,8 +126,7 @@ class Watch:
         return {
             machine.name: node.raft.term
             for machine, node in self._servers()
-            if node.raft.role is Role.LEADER
-            and has_quorum(node.raft.configuration, {machine.name, *self._hearers(machine)})
+            if node.raft.role == LEADER and has_quorum(node.raft.configuration, {machine.name, *self._hearers(machine)})
         }
 
     def _servers(self) -> Iterator[tuple[Machine, Node]]:
@@ -152,12 +152,13 @@ class Watch:
 
     def _look(self, machine: Machine) -> None:
         node = machine.node
-        if node is None or machine.paused or node.raft.role is not Role.LEADER or self._may_hear_a_quorum(machine):
+        if node is None or machine.paused or node.raft.role != LEADER or self._may_hear_a_quorum(machine):
             self._alone_since.pop(machine.name, None)
             return
         now = self._cluster.world.now()
         since = self._alone_since.setdefault(machine.name, now)
-        if now - since > PATIENCE * machine.config.election_timeout_s * NS and machine.name not in self._told:
+        limit_s = self._cluster.implementation.timing.step_down * machine.config.election_timeout_s
+        if now - since > limit_s * NS and machine.name not in self._told:
             self._told.add(machine.name)
             what = (
                 f"{machine.name} has led term {node.raft.term} for {(now - since) / NS:.1f} s without a quorum that "

@@ -191,6 +191,10 @@ class Raft:
         """None if the entry is compacted away, or not there yet."""
         return self._state.log.term(index)
 
+    def last_entries(self, count: int) -> Sequence[Entry]:
+        """Returns up to `count` entries from the end of the log."""
+        return self._state.log.slice(max(self.last_index - count + 1, self.first_index), count, 1 << 62)[0]
+
     # Inputs
 
     def receive(self, sender: NodeId, message: Message, now: float, wall: float = 0.0) -> None:

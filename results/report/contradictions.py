@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.cause.claims import Cause
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.rules import DEMANDS
 from raftstorm.results.cause.stored import looked_for, stored
 from raftstorm.results.report.circle import Ring, ring
 from raftstorm.results.report.drawing import Drawing, Scene, draw, faults_within, leaders_within, window
@@ -106,7 +106,8 @@ class Group:
     @property
     def demand(self) -> str:
         """What the broken rule demands, if it is one of those that rules of causes name."""
-        return "" if self.cause is None else DEMANDS.get(self.cause.rule, "")
+        invariant = None if self.cause is None else INVARIANTS.get(self.cause.rule)
+        return "" if invariant is None else invariant.text
 
     @property
     def proof(self) -> Contradiction:

@@ -86,6 +86,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     runs: int = 1
     bug: str | None = None
     node_source: str | None = None
+    node_command: str | None = None
+    """The command of an adapter that runs another Raft library in the simulator."""
     server: str | None = None
     """Path of a server executable to run instead of the installed one."""
     image: str | None = None

@@ -35,6 +35,22 @@ def check(experiment: Experiment, inventory: Inventory | None) -> None:
     """Validates everything except workloads and faults, which are resolved later. Raises BadInput."""
     _check_numbers(experiment)
     _check_choices(experiment, inventory)
+    if experiment.node_command is not None:
+        _check_node_command(experiment)
+
+
+def _check_node_command(experiment: Experiment) -> None:
+    if experiment.cluster != "sim":
+        raise BadInput("--node-command runs in the simulator: give --cluster sim.")
+    for option, given in {
+        "--node-source": experiment.node_source is not None,
+        "--bug": experiment.bug is not None,
+        "--drift-bound": experiment.drift_bound is not None,
+        "--read-mode lease": experiment.read_mode == "lease",
+        "--nemesis replace": "replace" in experiment.nemesis,
+    }.items():
+        if given:
+            raise BadInput(f"{option} is for the bundled node and cannot be combined with --node-command.")
 
 
 def _check_numbers(experiment: Experiment) -> None:

@@ -1,248 +1,211 @@
-"""The rules on which Raft's five properties rest, checked where a node acts on them.
+"""Checks the protocol rules on which Raft's five safety properties rest.
 
-A broken rule need not break a property in the same run: that takes a crash, or a second leader, at the right moment. So
-the rules are checked too: they reveal a mistake long before its consequences, and name the node that made it. Each is
-an independent statement of what the paper demands, from outside, about any node at every step; none knows what a node
-may have wrong.
-
-    stated.py       every rule in a sentence, with its source
-    seen.py         what is remembered of a process
-    votes.py        who votes for whom, and who is elected
-    requests.py     who has to answer
-    storage.py      what is durable before it is said, and what is still there after a restart
-    logs.py         what a follower accepts, cuts and commits
-    commitment.py   what a leader commits by counting
-    members.py      changes of the membership
-    reads.py        reads without log entries, and leases
-    answers.py      what clients are told
-    denials.py      what clients are told to have failed
-    expiry.py       what has a time to live
-    states.py       what the log makes of the state
+Breaking such a rule breaks a safety property only if a crash or an election follows at the right moment. Checking the
+rules themselves reveals a bug much earlier, and names the node that has it. All checks read observations only
+(`simulation.interface`). The invariants are stated in `checkers.raft_invariants`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from math import inf
-from typing import Any, Final
+from typing import Final
 
-from raftstorm.harness.simulation.rules.answers import Answers
+from raftstorm.checkers.raft_invariants import APPLICATION, CONVENTIONS
+from raftstorm.harness.simulation.interface import (
+    LEADER,
+    Clocks,
+    Committed,
+    Implementation,
+    MessageSummary,
+    RaftState,
+    Ready,
+    Report,
+    Snapshot,
+)
 from raftstorm.harness.simulation.rules.commitment import Commitment
 from raftstorm.harness.simulation.rules.logs import Logs
 from raftstorm.harness.simulation.rules.members import Members
 from raftstorm.harness.simulation.rules.reads import Reads
-from raftstorm.harness.simulation.rules.seen import Seen, TellBroken, TellNoted, has_quorum
-from raftstorm.harness.simulation.rules.states import States
+from raftstorm.harness.simulation.rules.seen import Outgoing, Seen
 from raftstorm.harness.simulation.rules.storage import Storage
 from raftstorm.harness.simulation.rules.votes import Votes
-from raftstorm.node_image.driver.effects import Clocks
-from raftstorm.node_image.driver.wire import PeerMessage
-from raftstorm.node_image.raft import Raft, Ready, Role, Snapshot
-from raftstorm.node_image.raft.messages import (
-    AppendAccepted,
-    AppendRejected,
-    Heartbeat,
-    HeartbeatResponse,
-    InstallSnapshot,
-    InstallSnapshotResponse,
-    ReadIndexRequest,
-    RequestPreVote,
-    RequestVote,
-    TimeoutNow,
-    VoteResponse,
-)
 
-__all__ = ["Rules", "TellBroken", "TellNoted", "has_quorum"]
-
-_TO_A_LEADER: Final = frozenset({AppendAccepted, AppendRejected, HeartbeatResponse, InstallSnapshotResponse})
-_FOR_VOTES: Final = frozenset({RequestVote, RequestPreVote})
+_TO_A_LEADER: Final = frozenset({"append_response", "heartbeat_response", "snapshot_response"})
+_NO_MESSAGE: Final = ("", MessageSummary("other"))
 
 
 class Rules:
-    """Only nodes that were seen to start are judged. `committed`: all entries, the first one at place 0. `stored`:
-    whether some node has stored such a command at an index."""
+    """Routes observations to the checker of each topic. `fail` ends the run; after `note` it continues."""
 
     def __init__(
-        self,
-        broken: TellBroken,
-        noted: TellNoted,
-        committed: Sequence[Any] = (),
-        stored: Callable[[int, Callable[[bytes], bool]], bool] = lambda index, holds: False,
+        self, implementation: Implementation, fail: Report, note: Report, committed: Sequence[Committed] = ()
     ) -> None:
-        self._broken = broken
+        self._fail = fail
         self._committed = committed
-        self._seen: dict[str, Seen] = {}
-        self._stood: dict[int, set[str]] = {}
-        """term -> who stood for election."""
-        self._hears: tuple[str, Any] = ("", None)
-        """What the node that acts just now has received, and from whom,"""
-        self._heard_at = 0.0
-        """and when, by its monotonic clock."""
-        self.offered: dict[tuple[str, str], int] = {}
-        """(leader, follower) -> how many pieces of snapshots it was sent."""
-        self.votes = Votes(broken, noted)
-        self.answers = Answers(noted, committed, stored)
-        self._storage = Storage(broken)
-        self._logs = Logs(broken)
-        self._commitment = Commitment(broken)
-        self._members = Members(broken, self._committed_term)
-        self._reads = Reads(noted)
-        self._states = States(broken, committed)
+        self._summarize = implementation.codec.summarize
+        self._is_application = APPLICATION in implementation.features
+        self._nodes: dict[str, Seen] = {}
+        self._candidates: dict[int, set[str]] = {}
+        self._received = _NO_MESSAGE
+        """The sender and summary of the message that is being handled."""
+        self._received_at = 0.0
+        self.snapshot_chunks: dict[tuple[str, str], int] = {}
+        """The number of snapshot messages sent, by leader and follower."""
+        self._elections = Votes(fail, note)
+        self._durability = Storage(fail)
+        self._replication = Logs(fail, may_rewrite=CONVENTIONS not in implementation.features)
+        self._commitment = Commitment(fail)
+        self._membership = Members(fail, self._committed_term, implementation.configuration_of)
+        self._reads = Reads(note)
 
     def _committed_term(self, index: int) -> int | None:
         return self._committed[index - 1].entry.term if 0 < index <= len(self._committed) else None
 
-    def saw_start(self, raft: Raft, lease_s: float = inf) -> None:
-        """What was recovered is durable, before anything else happens."""
-        self._storage.starts(raft)
-        before = self._seen.get(raft.id)
-        if before is not None:
-            self._storage.recovers(before, raft)
-        seen = self._seen[raft.id] = Seen(raft, lease_s)
-        self._members.goes_by(seen, raft)
+    def on_start(self, raft: RaftState, lease_s: float = inf) -> None:
+        self._durability.check_promises(raft)
+        previous = self._nodes.get(raft.id)
+        if previous is not None:
+            self._durability.check_recovered_log(previous, raft)
+        node = self._nodes[raft.id] = Seen(raft, lease_s)
+        self._membership.check_active(node, raft)
 
-    def replaced(self, name: str) -> None:
-        """Its machine has been replaced by another one, which has promised nothing and holds nothing."""
-        self._seen.pop(name, None)
-        self.votes.replaced(name)
-        self._storage.replaced(name)
-        self._logs.replaced(name)
-        self._commitment.replaced(name)
+    def on_replace(self, name: str) -> None:
+        """Forgets a node whose machine was replaced by an empty one."""
+        self._nodes.pop(name, None)
+        for checker in (self._elections, self._durability, self._replication, self._commitment):
+            checker.on_replace(name)
 
-    # What arrives, and what time does
+    def forget_leader(self, term: int) -> None:
+        self._replication.leaders.pop(term, None)
 
-    def hears(self, raft: Raft, sender: str, message: PeerMessage, clocks: Clocks) -> None:
-        """Before the node deals with the message."""
-        self._hears, self._heard_at = (sender, message), clocks.monotonic
-        kind = type(message)
-        seen = self._seen.get(raft.id)
+    def on_receive(self, raft: RaftState, sender: str, message: MessageSummary, clocks: Clocks) -> None:
+        """Called before the node handles the message."""
+        self._received, self._received_at = (sender, message), clocks.monotonic
+        kind = message.kind
+        node = self._nodes.get(raft.id)
         if kind in _TO_A_LEADER:
-            if kind is AppendAccepted:
-                self._commitment.arrives(sender, message.term, message.match)  # type: ignore[union-attr]
-            if seen is not None and seen.led == message.term:  # type: ignore[union-attr]
-                self._reads.answered(seen, sender, clocks)
-        elif kind is Heartbeat:
-            if message.term >= raft.term:  # type: ignore[union-attr]
-                self.votes.hears_leader(raft.id, clocks.monotonic)
-        elif kind is VoteResponse and message.granted:  # type: ignore[union-attr]
-            self.votes.arrives(sender, message.term, raft.id)  # type: ignore[union-attr]
-        elif kind is ReadIndexRequest and seen is not None and raft.role is Role.LEADER:
-            self._reads.asked(seen, (sender, message.request))  # type: ignore[union-attr]
+            if kind == "append_response" and not message.reject:
+                self._commitment.on_acknowledgement(sender, message.term, message.index)
+            if node is not None and node.leader_term == message.term:
+                self._reads.on_response(node, sender, clocks)
+        elif kind == "heartbeat":
+            if message.term >= raft.term:
+                self._elections.on_heartbeat(raft.id, clocks.monotonic)
+        elif kind == "vote_response" and not message.reject:
+            self._elections.on_vote_received(sender, message.term, raft.id)
+        elif kind == "read_index" and message.context is not None and node is not None and raft.role == LEADER:
+            self._reads.on_request(node, (sender, message.context))
 
-    def saw_step(self) -> None:
-        """The node has dealt with its input."""
-        self._hears = ("", None)
+    def on_step(self) -> None:
+        self._received = _NO_MESSAGE
 
-    def synced(self, name: str, number: int) -> None:
-        """A sync of its disk is done that began after the Ready of this number."""
-        seen = self._seen.get(name)
-        if seen is not None:
-            seen.synced = max(seen.synced or 0, number)
+    def on_synced(self, name: str, number: int) -> None:
+        """Records that the disk completed a sync which began after the Ready with this number."""
+        node = self._nodes.get(name)
+        if node is not None:
+            node.synced = max(node.synced or 0, number)
 
-    def handed(self, name: str) -> int:
-        """The number of its last Ready."""
-        seen = self._seen.get(name)
-        return 0 if seen is None else seen.number
+    def last_ready(self, name: str) -> int:
+        node = self._nodes.get(name)
+        return 0 if node is None else node.number
 
-    # What a node does
-
-    def saw_ready(self, raft: Raft, ready: Ready) -> None:
-        seen = self._seen.get(raft.id)
-        if seen is None:
+    def on_ready(self, raft: RaftState, ready: Ready) -> None:
+        node = self._nodes.get(raft.id)
+        if node is None:
             return
-        sender, message = self._hears
-        if (raft.term, raft.vote) != seen.vote:
-            asked = type(message) is RequestVote and raft.vote == sender
-            self.votes.changes(seen, raft, message if asked else None)
-        if type(message) in _FOR_VOTES:
-            self.votes.asked(seen, ready, sender, message, self._heard_at)
-        self._storage.saw_ready(seen, raft, ready)
-        if raft.role is Role.LEADER:
-            self._leads(seen, raft, ready)
+        sender, message = self._received
+        if (raft.term, raft.vote) != node.vote:
+            requested = message.kind == "vote" and raft.vote == sender
+            self._elections.on_vote_change(node, raft, message if requested else None)
+        if message.kind in ("vote", "pre_vote"):
+            self._elections.on_vote_request(node, self._outgoing(ready), sender, message, self._received_at)
+        self._durability.on_ready(node, raft, ready)
+        if raft.role == LEADER:
+            self._on_leader_ready(node, raft, ready)
         else:
             if ready.entries:
-                self._storage.replaces(raft, ready.entries)
-            self._logs.follows(seen, raft, ready, message)
-            if ready.reads:
-                self._reads.follows(seen, raft, ready)
-            seen.led = 0
-        if ready.entries:
-            self._members.stores(seen, raft, ready.entries)
-        if ready.snapshot is not None:
-            self._members.installs(raft, ready.snapshot, ready.entries)
-        if ready.entries or ready.snapshot is not None:
-            self._members.goes_by(seen, raft)
-        if ready.committed and ready.committed[-1].index > raft.commit:
-            index = ready.committed[-1].index
-            what = f"{raft.id} applies entry {index}, and knows the log to be committed up to {raft.commit}"
-            self._broken("only-committed-is-applied", what, node=raft.id, index=index, commit=raft.commit)
-        seen.commit = raft.commit
-        if raft.configuration is not seen.configuration:
-            seen.before, seen.configuration = seen.configuration, raft.configuration
+                self._durability.on_overwrite(raft, ready.entries)
+            self._replication.on_follower_ready(node, raft, ready, message, self._outgoing(ready))
+            node.leader_term = 0
+        if ready.reads and node.read_floors:
+            self._reads.check_freshness(node, raft, ready)
+        if self._is_application and (ready.entries or ready.snapshot is not None):
+            self._membership.on_ready(node, raft, ready)
+        node.commit = commit = raft.commit
+        if ready.committed and (index := ready.committed[-1].index) > commit:
+            what = f"{raft.id} applies entry {index}, but its commit index is {commit}"
+            self._fail("only-committed-is-applied", what, node=raft.id, index=index, commit=commit)
+        if raft.configuration is not node.configuration:
+            node.previous_configuration, node.configuration = node.configuration, raft.configuration
 
-    def _leads(self, seen: Seen, raft: Raft, ready: Ready) -> None:
-        self._logs.leads(seen, raft, ready)
-        if seen.led != raft.term:
-            self.votes.elect(seen, raft)
-            seen.led = raft.term
-            seen.heard.clear()
-            seen.asked.clear()
-            seen.told_to_stand = None
-        elif raft.commit > seen.commit:
-            self._commitment.counts(seen, raft)
-        if seen.asked:
-            self._reads.saw_ready(seen, raft, ready)
+    def _outgoing(self, ready: Ready) -> Outgoing:
+        if not ready.messages and not ready.messages_after_sync:
+            return ()
+        return [(to, self._summarize(message)) for to, message in (*ready.messages, *ready.messages_after_sync)]
 
-    def saw_persisted(self, raft: Raft, number: int) -> None:
-        seen = self._seen.get(raft.id)
-        if seen is not None:
-            self._storage.saw_persisted(seen, number)
+    def _on_leader_ready(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+        self._replication.on_leader_ready(node, raft, ready)
+        if node.leader_term != raft.term:
+            self._elections.on_elected(node, raft)
+            node.leader_term = raft.term
+            node.last_responses.clear()
+            node.pending_reads.clear()
+            node.transfer_target = None
+        elif raft.commit > node.commit:
+            self._commitment.on_commit(node, raft)
+        if node.pending_reads:
+            self._reads.on_leader_ready(node, raft, ready, self._outgoing(ready))
 
-    def saw_snapshot(self, raft: Raft, snapshot: Snapshot, session_ttl_entries: int) -> None:
-        """The node has stored one that it made."""
-        self._states.saw_snapshot(raft.id, snapshot, session_ttl_entries)
-        seen = self._seen.get(raft.id)
-        if seen is not None:
-            self._members.named(seen, snapshot)
+    def on_persisted(self, raft: RaftState, number: int) -> None:
+        node = self._nodes.get(raft.id)
+        if node is not None:
+            self._durability.on_persisted(node, number)
 
-    def saw_read(self, raft: Raft, context: int) -> None:
-        """The node asks for an index at which a read may be answered."""
-        seen = self._seen.get(raft.id)
-        if seen is not None and raft.role is Role.LEADER:
-            self._reads.asked(seen, context)
-        elif seen is not None:
-            seen.waiting[context] = len(self._committed)
+    def on_snapshot(self, raft: RaftState, snapshot: Snapshot) -> None:
+        node = self._nodes.get(raft.id)
+        if node is not None:
+            self._membership.on_snapshot(node, snapshot)
 
-    def saw_lease(self, raft: Raft, index: int, monotonic: float, wall: float) -> None:
-        """The node would answer a read at `index` by its lease."""
-        seen = self._seen.get(raft.id)
-        if seen is not None:
-            self._reads.trusts_its_lease(seen, raft, index, monotonic, wall)
+    def on_read(self, raft: RaftState, context: int) -> None:
+        node = self._nodes.get(raft.id)
+        if node is None:
+            return
+        if raft.role == LEADER:
+            self._reads.on_request(node, context)
+        # Stale reads at the bundled node's leader are reported under the more specific invariants alone.
+        if raft.role != LEADER or not self._is_application:
+            node.read_floors[context] = len(self._committed)
+
+    def on_lease_read(self, raft: RaftState, index: int, monotonic: float, wall: float) -> None:
+        node = self._nodes.get(raft.id)
+        if node is not None:
+            self._reads.on_lease_read(node, raft, index, monotonic, wall)
 
     def lease_ends(self, name: str) -> float:
-        """When the lease of this leader is over at the latest, by its own monotonic clock."""
-        seen = self._seen.get(name)
-        return inf if seen is None or not seen.led else self._reads.lease_ends(seen)
+        """Returns the latest time, on a leader's monotonic clock, at which its lease may expire."""
+        node = self._nodes.get(name)
+        return inf if node is None or not node.leader_term else self._reads.lease_ends(node)
 
     def is_split(self, term: int) -> bool:
-        """Whether several nodes stood for election in it."""
-        return len(self._stood.get(term, ())) > 1
+        """Returns True if the term had several candidates."""
+        return len(self._candidates.get(term, ())) > 1
 
-    def saw_send(self, sender: str, to: str, message: PeerMessage) -> None:
-        kind = type(message)
-        seen = self._seen.get(sender)
-        if kind is HeartbeatResponse:
-            if message.round:  # type: ignore[union-attr]
-                self.votes.answers_leader(sender)
-        elif kind is AppendAccepted:
-            if seen is not None:
-                self._storage.accepts(seen, message.term, message.match)  # type: ignore[union-attr]
-        elif kind is RequestVote:
-            self._storage.votes(seen, sender, message.term, sender)  # type: ignore[union-attr]
-            self._stood.setdefault(message.term, set()).add(sender)  # type: ignore[union-attr]
-        elif kind is VoteResponse and message.granted:  # type: ignore[union-attr]
-            self._storage.votes(seen, sender, message.term, to)  # type: ignore[union-attr]
-        elif kind is TimeoutNow and seen is not None:
-            seen.told_to_stand = to
-        elif kind is InstallSnapshot:
-            self.offered[sender, to] = self.offered.get((sender, to), 0) + 1
+    def on_send(self, sender: str, to: str, message: MessageSummary) -> None:
+        kind = message.kind
+        node = self._nodes.get(sender)
+        if kind == "heartbeat_response":
+            if message.context:
+                self._elections.on_heartbeat_response(sender)
+        elif kind == "append_response":
+            if node is not None and not message.reject:
+                self._durability.on_acknowledgement(node, message.term, message.index)
+        elif kind == "vote":
+            self._durability.on_vote(node, sender, message.term, sender)
+            self._candidates.setdefault(message.term, set()).add(sender)
+        elif kind == "vote_response" and not message.reject:
+            self._durability.on_vote(node, sender, message.term, to)
+        elif kind == "timeout_now" and node is not None:
+            node.transfer_target = to
+        elif kind == "snapshot":
+            self.snapshot_chunks[sender, to] = self.snapshot_chunks.get((sender, to), 0) + 1

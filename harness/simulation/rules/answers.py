@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.simulation.rules.seen import TellNoted
+from raftstorm.harness.simulation.interface import Report
 from raftstorm.node_image.raft import Entry, EntryKind
 from raftstorm.node_image.replica.command import Command, Operation, decode, encode
 from raftstorm.node_image.replica.requests import COMMANDS, parse_command
@@ -21,73 +21,73 @@ class Answers:
     index."""
 
     def __init__(
-        self, noted: TellNoted, committed: Sequence[Any], stored: Callable[[int, Callable[[bytes], bool]], bool]
+        self, note: Report, committed: Sequence[Any], stored: Callable[[int, Callable[[bytes], bool]], bool]
     ) -> None:
-        self._noted = noted
+        self._note = note
         self._committed = committed
         self._stored = stored
-        self._asked: dict[tuple[str, int, Any], dict[str, Any]] = {}
+        self._requests: dict[tuple[str, int, Any], dict[str, Any]] = {}
         self._first: dict[bytes, int] = {}
         """Each command, and the index of the first entry that holds it."""
 
-    def commits(self, entry: Entry) -> None:
+    def on_commit(self, entry: Entry) -> None:
         if entry.kind is EntryKind.COMMAND:
             self._first.setdefault(entry.data, entry.index)
 
-    def asked(self, node: str, connection: int, request: dict[str, Any]) -> None:
+    def on_request(self, node: str, connection: int, request: dict[str, Any]) -> None:
         number, operation = request.get("id"), request.get("op")
         if type(number) is int and type(operation) is str and (operation == "read" or operation in COMMANDS):
-            self._asked[node, connection, number] = request
+            self._requests[node, connection, number] = request
 
-    def given(self, node: str, applied: int, connection: int, response: dict[str, Any]) -> None:
+    def on_response(self, node: str, applied: int, connection: int, response: dict[str, Any]) -> None:
         number = response.get("id")
-        request = self._asked.pop((node, connection, number), None) if type(number) is int else None
+        request = self._requests.pop((node, connection, number), None) if type(number) is int else None
         if request is None or not response.get("ok"):
             return
         if request["op"] == "read":
-            self._read(node, applied, request, response["index"])
+            self._check_read(node, applied, request, response["index"])
         else:
-            self._command(node, request, response["index"])
+            self._check_command(node, request, response["index"])
 
-    def _read(self, node: str, applied: int, request: dict[str, Any], index: int) -> None:
+    def _check_read(self, node: str, applied: int, request: dict[str, Any], index: int) -> None:
         mode = request.get("mode")
         if index > applied and mode != _LEASE:
             what = f"{node} tells a client that it reads at entry {index}, and has applied the log up to {applied}"
-            self._noted("reads-tell-their-index", what, node=node, index=index, applied=applied)
+            self._note("reads-tell-their-index", what, node=node, index=index, applied=applied)
         if mode == "sequential" and index < request.get("min_index", 0):
             what = f"{node} answers at entry {index} a client that has already seen entry {request['min_index']}"
-            self._noted("clients-never-go-back", what, node=node, index=index, min_index=request["min_index"])
+            self._note("clients-never-go-back", what, node=node, index=index, min_index=request["min_index"])
 
-    def _command(self, node: str, request: dict[str, Any], index: int) -> None:
+    def _check_command(self, node: str, request: dict[str, Any], index: int) -> None:
         operation = request["op"]
         if index > len(self._committed):
             what = f"{node} answers a {operation} with entry {index}, which nobody has committed yet"
-            self._noted("answers-wait-for-commit", what, node=node, index=index, committed=len(self._committed))
+            self._note("answers-wait-for-commit", what, node=node, index=index, committed=len(self._committed))
             return
         entry: Entry = self._committed[index - 1].entry
         if entry.kind is not EntryKind.COMMAND or not _holds(entry.data, request):
-            self._other_entry(node, request, entry)
+            self._report_wrong_entry(node, request, entry)
         elif request.get("session") and (first := self._first[entry.data]) < index:
             what = (
                 f"{node} lets request {request['seq']} of session {request['session']} take effect at entry {index}, "
                 f"and it had taken effect at entry {first}"
             )
-            self._noted("retries-take-effect-once", what, node=node, index=index, first=first)
+            self._note("retries-take-effect-once", what, node=node, index=index, first=first)
 
-    def _other_entry(self, node: str, request: dict[str, Any], entry: Entry) -> None:
+    def _report_wrong_entry(self, node: str, request: dict[str, Any], entry: Entry) -> None:
         operation, at = request["op"], {"node": node, "index": entry.index, "entry_term": entry.term}
         if self._stored(entry.index, lambda data: _holds(data, request)):
             what = f"{node} answers a {operation} with what became of another leader's entry {entry.index}, which has "
-            self._noted("answers-are-of-the-own-entry", f"{what}taken the place of the client's", **at)
+            self._note("answers-are-of-the-own-entry", f"{what}taken the place of the client's", **at)
         elif operation == "txn" and (part := _part(entry, request)):
             what = (
                 f"{node} answers a transaction of {len(request['steps'])} steps with entry {entry.index}, which holds "
                 f"{part} of them"
             )
-            self._noted("transactions-are-one-entry", what, **at, steps=part)
+            self._note("transactions-are-one-entry", what, **at, steps=part)
         else:
             what = f"{node} answers a {operation} that is not in the log, by its state at entry {entry.index}"
-            self._noted("the-log-decides", what, **at)
+            self._note("the-log-decides", what, **at)
 
 
 def _holds(data: bytes, request: dict[str, Any]) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.harness.simulation.rules.seen import TellNoted
+from raftstorm.harness.simulation.interface import Report
 from raftstorm.node_image.raft import Entry, EntryKind
 from raftstorm.node_image.replica.command import Operation, decode
 
@@ -19,13 +19,13 @@ NS_IN_MS: Final = 1_000_000
 class Expiry:
     """`fastest`: how many seconds the fastest clock counts in a true one."""
 
-    def __init__(self, noted: TellNoted, fastest: float) -> None:
-        self._noted = noted
+    def __init__(self, note: Report, fastest: float) -> None:
+        self._note = note
         self._fastest = fastest
         self._begun: dict[int, tuple[int, int]] = {}
         """Index -> when its entry was first applied (ns), and its time to live (ms)."""
 
-    def commits(self, entry: Entry, now: int) -> None:
+    def on_commit(self, entry: Entry, now: int) -> None:
         """The first node applies the entry now."""
         if entry.kind is not EntryKind.COMMAND:
             return
@@ -43,4 +43,4 @@ class Expiry:
                     f"entry {entry.index} ends {command.key} {lasted_ms:.0f} ms after entry {command.value} had begun "
                     f"its time of {ttl_ms} ms"
                 )
-                self._noted("times-to-live-last", what, index=entry.index, began=command.value, ttl_ms=ttl_ms)
+                self._note("times-to-live-last", what, index=entry.index, began=command.value, ttl_ms=ttl_ms)

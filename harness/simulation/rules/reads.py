@@ -11,86 +11,91 @@ from __future__ import annotations
 from math import inf
 from typing import Any
 
-from raftstorm.harness.simulation.rules.seen import Heard, Seen, TellNoted, has_quorum
-from raftstorm.node_image.driver.effects import Clocks
-from raftstorm.node_image.raft import Raft, Ready
-from raftstorm.node_image.raft.messages import ReadIndexResponse
+from raftstorm.harness.simulation.interface import (
+    Clocks,
+    RaftState,
+    Ready,
+    Report,
+)
+from raftstorm.harness.simulation.rules.seen import Heard, Outgoing, Seen, has_quorum
 
 
 class Reads:
-    def __init__(self, noted: TellNoted) -> None:
-        self._noted = noted
+    def __init__(self, note: Report) -> None:
+        self._note = note
 
-    def answered(self, seen: Seen, follower: str, clocks: Clocks) -> None:
+    def on_response(self, seen: Seen, follower: str, clocks: Clocks) -> None:
         """A follower has answered something to the leader."""
-        seen.answers += 1
-        seen.heard[follower] = Heard(seen.answers, clocks.monotonic, clocks.wall)
+        seen.responses += 1
+        seen.last_responses[follower] = Heard(seen.responses, clocks.monotonic, clocks.wall)
 
-    def asked(self, seen: Seen, read: Any) -> None:
+    def on_request(self, seen: Seen, read: Any) -> None:
         """The leader is asked for an index: `read` names it."""
-        seen.asked[read] = seen.answers
+        seen.pending_reads[read] = seen.responses
 
-    def saw_ready(self, seen: Seen, raft: Raft, ready: Ready) -> None:
+    def on_leader_ready(self, seen: Seen, raft: RaftState, ready: Ready, outgoing: Outgoing) -> None:
         """Of a leader that was asked for something."""
         for state in ready.reads:
-            self._gives(seen, raft, state.context, state.index)
-        for follower, message in (*ready.messages, *ready.messages_after_sync):
-            if type(message) is ReadIndexResponse:
-                self._gives(seen, raft, (follower, message.request), message.index)
+            self._check_grant(seen, raft, state.context, state.index)
+        for follower, message in outgoing:
+            if message.kind == "read_index_response":
+                self._check_grant(seen, raft, (follower, message.context), None if message.reject else message.index)
 
-    def follows(self, seen: Seen, raft: Raft, ready: Ready) -> None:
+    def check_freshness(self, seen: Seen, raft: RaftState, ready: Ready) -> None:
         """`ready`: of a node that does not lead, with outcomes of its reads."""
         for state in ready.reads:
-            committed = seen.waiting.pop(state.context, 0)
+            committed = seen.read_floors.pop(state.context, 0)
             if state.index is not None and state.index < committed:
                 what = (
                     f"{raft.id} lets a read be answered at entry {state.index}, and entry {committed} was committed "
                     "before it came"
                 )
                 at = {"term": raft.term, "index": state.index, "committed": committed}
-                self._noted("reads-see-what-is-committed", what, node=raft.id, **at)
+                self._note("reads-see-what-is-committed", what, node=raft.id, **at)
 
-    def _gives(self, seen: Seen, raft: Raft, read: Any, index: int | None) -> None:
-        before = seen.asked.pop(read, None)
+    def _check_grant(self, seen: Seen, raft: RaftState, read: Any, index: int | None) -> None:
+        before = seen.pending_reads.pop(read, None)
         if before is None or index is None:
             return
         at = {"node": raft.id, "term": raft.term, "index": index}
-        if index < seen.own:
-            self._knows_too_little(seen, raft, index)
-        since = {name for name, heard in seen.heard.items() if heard.number > before}
-        if not seen.agree({raft.id, *since}):
+        if index < seen.term_start:
+            self._report_early_read(seen, raft, index)
+        since = {name for name, heard in seen.last_responses.items() if heard.number > before}
+        if not seen.is_quorum({raft.id, *since}):
             who = f"only {' and '.join(sorted(since))}" if since else "nobody"
             what = f"{raft.id}, leading term {raft.term}, lets a read be answered at entry {index}, and {who} has "
-            self._noted("reads-are-confirmed", f"{what}answered it since the read came", **at, heard=sorted(since))
+            self._note("reads-are-confirmed", f"{what}answered it since the read came", **at, heard=sorted(since))
 
-    def _knows_too_little(self, seen: Seen, raft: Raft, index: int) -> None:
+    def _report_early_read(self, seen: Seen, raft: RaftState, index: int) -> None:
         what = (
             f"{raft.id} lets a read be answered at entry {index}, and its own term {raft.term} begins with entry "
-            f"{seen.own}, which it has not committed yet"
+            f"{seen.term_start}, which it has not committed yet"
         )
-        self._noted("reads-wait-for-a-commit", what, node=raft.id, term=raft.term, index=index, own=seen.own)
+        self._note("reads-wait-for-a-commit", what, node=raft.id, term=raft.term, index=index, own=seen.term_start)
 
-    def trusts_its_lease(self, seen: Seen, raft: Raft, index: int, monotonic: float, wall: float) -> None:
+    def on_lease_read(self, seen: Seen, raft: RaftState, index: int, monotonic: float, wall: float) -> None:
         """It would answer a read at `index` by its lease."""
-        if seen.led != raft.term:
+        if seen.leader_term != raft.term:
             return
-        if index < seen.own:
-            self._knows_too_little(seen, raft, index)
+        if index < seen.term_start:
+            self._report_early_read(seen, raft, index)
         at = {"node": raft.id, "term": raft.term, "index": index}
-        if seen.told_to_stand is not None:
-            what = f"{raft.id}, leading term {raft.term}, still has a lease after telling {seen.told_to_stand} to stand"
-            self._noted("leases-end-with-a-transfer", what, **at, other=seen.told_to_stand)
-        recent = {name for name, heard in seen.heard.items() if heard.monotonic > monotonic - seen.lease_s}
+        if seen.transfer_target is not None:
+            what = (
+                f"{raft.id}, leading term {raft.term}, still has a lease after telling {seen.transfer_target} to stand"
+            )
+            self._note("leases-end-with-a-transfer", what, **at, other=seen.transfer_target)
+        recent = {name for name, heard in seen.last_responses.items() if heard.monotonic > monotonic - seen.lease_s}
         recent.add(raft.id)
-        if not seen.agree(recent) and not has_quorum(seen.before, recent):
-            self._outlives(seen, raft, monotonic, wall)
+        if not seen.is_quorum(recent) and not has_quorum(seen.previous_configuration, recent):
+            self._report_expired_lease(seen, raft, monotonic, wall)
 
     def lease_ends(self, seen: Seen) -> float:
         """The time, by the leader's monotonic clock, at which any lease that it may have is over."""
         last = _last_of_a_quorum(seen)
         return inf if last is None else last.monotonic + seen.lease_s
 
-    def _outlives(self, seen: Seen, raft: Raft, monotonic: float, wall: float) -> None:
+    def _report_expired_lease(self, seen: Seen, raft: RaftState, monotonic: float, wall: float) -> None:
         last = _last_of_a_quorum(seen) or Heard(0, monotonic, wall)
         age_s = monotonic - last.monotonic
         set_back_s = age_s - (wall - last.wall)
@@ -101,14 +106,14 @@ class Reads:
         if set_back_s > 0.001:
             what += f"; its wall clock was set back by {set_back_s:.1f} s meanwhile"
         times = {"age_s": round(age_s, 6), "lease_s": seen.lease_s, "set_back_s": round(set_back_s, 6)}
-        self._noted("leases-end-in-time", what, node=raft.id, term=raft.term, **times)
+        self._note("leases-end-in-time", what, node=raft.id, term=raft.term, **times)
 
 
 def _last_of_a_quorum(seen: Seen) -> Heard | None:
     """The latest moment since which a quorum has answered the leader. None: it needs nobody, or nobody has answered."""
     last, answers = None, {seen.raft.id}
-    for name, heard in sorted(seen.heard.items(), key=lambda one: -one[1].monotonic):
-        if seen.agree(answers):
+    for name, heard in sorted(seen.last_responses.items(), key=lambda one: -one[1].monotonic):
+        if seen.is_quorum(answers):
             break
         last = heard
         answers.add(name)

@@ -13,37 +13,34 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.harness.simulation.rules.seen import TellNoted
-from raftstorm.node_image.driver.effects import Clocks
-from raftstorm.node_image.driver.node import Node
-from raftstorm.node_image.driver.wire import PeerMessage
-from raftstorm.node_image.raft import Raft, Ready, Role
-from raftstorm.node_image.raft.messages import (
-    AppendEntries,
-    Heartbeat,
-    InstallSnapshot,
-    RequestPreVote,
-    RequestVote,
+from raftstorm.harness.simulation.interface import (
+    LEADER,
+    Clocks,
+    MessageSummary,
+    Node,
+    RaftState,
+    Ready,
+    Report,
 )
 
-_FROM_A_LEADER: Final = frozenset({AppendEntries, Heartbeat, InstallSnapshot})
-_FROM_A_CANDIDATE: Final = frozenset({RequestPreVote, RequestVote})
+_FROM_A_LEADER: Final = frozenset({"append", "heartbeat", "snapshot"})
+_FROM_A_CANDIDATE: Final = frozenset({"pre_vote", "vote"})
 MARGIN_S: Final = 0.001
 
 
 class Requests:
-    def __init__(self, noted: TellNoted) -> None:
-        self._noted = noted
-        self._heard: dict[str, tuple[Raft, float]] = {}
+    def __init__(self, note: Report) -> None:
+        self._note = note
+        self._heard: dict[str, tuple[RaftState, float]] = {}
         """Each node's process, and when it last heard a leader, or anybody for the first time: by its own clock."""
-        self._open: tuple[Raft, str, PeerMessage] | None = None
+        self._open: tuple[RaftState, str, MessageSummary] | None = None
         """The node that acts just now, and whom it owes an answer to what."""
 
-    def hears(self, node: Node, sender: str, message: PeerMessage, clocks: Clocks) -> None:
+    def on_receive(self, node: Node, sender: str, message: MessageSummary, clocks: Clocks) -> None:
         """Before the node deals with the message."""
-        raft, kind = node.raft, type(message)
+        raft, kind = node.raft, message.kind
         if kind in _FROM_A_LEADER:
-            if message.term < raft.term:  # type: ignore[union-attr]
+            if message.term < raft.term:
                 self._open = (raft, sender, message) if node.started else None
             else:
                 self._heard[raft.id] = (raft, clocks.monotonic)
@@ -51,18 +48,18 @@ class Requests:
             process, heard = self._heard.get(raft.id, (None, 0.0))
             if process is not raft:
                 self._heard[raft.id] = (raft, clocks.monotonic)
-            elif raft.role is not Role.LEADER and node.started:
+            elif raft.role != LEADER and node.started:
                 silent_s = clocks.monotonic - heard
                 if silent_s > node.config.election_timeout_s + MARGIN_S:
                     self._open = (raft, sender, message)
 
-    def saw_ready(self, ready: Ready) -> None:
+    def on_ready(self, ready: Ready) -> None:
         if self._open is not None:
             _, sender, _ = self._open
             if any(to == sender for to, _ in (*ready.messages, *ready.messages_after_sync)):
                 self._open = None
 
-    def saw_step(self, node: Node) -> None:
+    def on_step(self, node: Node) -> None:
         """The node has dealt with the message."""
         if self._open is None:
             return
@@ -71,10 +68,10 @@ class Requests:
             return
         name, term = raft.id, raft.term
         details = {"node": name, "other": sender, "term": term}
-        if type(message) in _FROM_A_LEADER:
-            old = message.term  # type: ignore[union-attr]
+        if message.kind in _FROM_A_LEADER:
+            old = message.term
             what = f"{name}, in term {term}, ignores {sender}, which leads term {old}, and does not tell it"
-            self._noted("newer-terms-are-told", what, **details, other_term=old)
+            self._note("newer-terms-are-told", what, **details, other_term=old)
         else:
             what = f"{name} ignores {sender}, which asks for its vote, though it hears no leader"
-            self._noted("candidates-are-answered", what, **details)
+            self._note("candidates-are-answered", what, **details)

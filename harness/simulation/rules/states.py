@@ -10,27 +10,24 @@ before it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from hashlib import blake2b
-from struct import Struct
 from typing import Any, Final
 
 import msgpack
 
 from raftstorm.checkers.conditions import is_condition
-from raftstorm.harness.simulation.rules.seen import TellBroken
-from raftstorm.node_image.raft import Entry, Snapshot
+from raftstorm.harness.simulation.interface import Report
+from raftstorm.node_image.raft import Snapshot
 from raftstorm.node_image.replica.command import Operation, decode
 from raftstorm.node_image.replica.machine import StateMachine
 
 KEPT: Final = 32
-_position = Struct("<QQB").pack
 
 
 class States:
     """`committed`: all entries, the first one at place 0."""
 
-    def __init__(self, broken: TellBroken, committed: Sequence[Any]) -> None:
-        self._broken = broken
+    def __init__(self, fail: Report, committed: Sequence[Any]) -> None:
+        self._fail = fail
         self._committed = committed
         self._machine: StateMachine | None = None
         """As far as any snapshot."""
@@ -41,7 +38,7 @@ class States:
         """Keys that a refused transaction may have changed before it was refused, and the last entry with such a
         one."""
 
-    def saw_snapshot(self, node: str, snapshot: Snapshot, session_ttl_entries: int) -> None:
+    def on_snapshot(self, node: str, snapshot: Snapshot, session_ttl_entries: int) -> None:
         self._session_ttl_entries = session_ttl_entries
         index = snapshot.index
         if index > len(self._committed):
@@ -83,24 +80,24 @@ class States:
         *_, right_state, right_sessions = right
         lost = [name for name, *_ in right_sessions if name not in {name for name, *_ in sessions}]
         if state != right_state and state == self._state_behind(index):
-            self._broken("snapshots-hold-the-state", f"{what} has what entry {index + 1} has changed", **at)
+            self._fail("snapshots-hold-the-state", f"{what} has what entry {index + 1} has changed", **at)
         if lost:
             what += f" lacks {len(lost)} of {len(right_sessions)} sessions, as that of {lost[0]}"
-            self._broken("sessions-are-state", what, **at, sessions=lost)
+            self._fail("sessions-are-state", what, **at, sessions=lost)
         ended = [key for key in right_state[2] if key not in state[2]]
         if ended:
             what += f" lacks what was to end at {ended[0]}, which no entry has ended"
-            self._broken("the-log-decides", what, **at, keys=ended)
+            self._fail("the-log-decides", what, **at, keys=ended)
         keys = [key for now, then in zip(state, right_state, strict=True) for key in _different(now, then)]
         if not keys:
             others = _different(*({name: known for name, *known in told} for told in (sessions, right_sessions)))
             what += f" knows something else of the session {others[0]}" if others else " has the same in another order"
-            self._broken("the-log-decides", what, **at, sessions=others)
+            self._fail("the-log-decides", what, **at, sessions=others)
         if self._refused.keys() >= set(keys):
             refused = self._refused[keys[0]]
             what += f" has something else for {keys[0]}, which the transaction of entry {refused} names, and that was "
-            self._broken("refused-changes-nothing", f"{what}refused", **at, keys=keys, refused=refused)
-        self._broken("the-log-decides", f"{what} has something else for {', '.join(keys[:3])}", **at, keys=keys)
+            self._fail("refused-changes-nothing", f"{what}refused", **at, keys=keys, refused=refused)
+        self._fail("the-log-decides", f"{what} has something else for {', '.join(keys[:3])}", **at, keys=keys)
 
     def _state_behind(self, index: int) -> Any:
         """After the entry behind `index`."""
@@ -117,12 +114,3 @@ def _keys_before_conditions(steps: Sequence[Any]) -> list[str]:
 
 def _different(one: dict[str, Any], other: dict[str, Any]) -> list[str]:
     return sorted(key for key in {*one, *other} if one.get(key) != other.get(key))
-
-
-def running_hash(before: str, entries: Sequence[Entry]) -> str:
-    """As docs/reference/trace-format.md defines it."""
-    running = bytes.fromhex(before)
-    for entry in entries:
-        position = _position(entry.term, entry.index, entry.kind)
-        running = blake2b(running + position + entry.data, digest_size=len(running)).digest()
-    return running.hex()

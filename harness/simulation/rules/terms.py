@@ -6,7 +6,10 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Self
 
-from raftstorm.node_image.raft import Entry, Raft
+from raftstorm.harness.simulation.interface import (
+    Entry,
+    RaftState,
+)
 
 
 class Terms:
@@ -22,7 +25,7 @@ class Terms:
         self._terms = terms
 
     @classmethod
-    def of(cls, raft: Raft) -> Self:
+    def of(cls, raft: RaftState) -> Self:
         """Of a log that was just recovered."""
         first, last = max(raft.first_index - 1, 0), raft.last_index
         starts: list[int] = []
@@ -37,7 +40,7 @@ class Terms:
         return cls(first, last, starts, terms)
 
     @classmethod
-    def behind(cls, index: int, term: int) -> Self:
+    def after_snapshot(cls, index: int, term: int) -> Self:
         """Of a log that a snapshot has replaced."""
         return cls(index, index, [index], [term])
 

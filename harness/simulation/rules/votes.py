@@ -5,15 +5,18 @@ from __future__ import annotations
 
 from math import inf
 
-from raftstorm.harness.simulation.rules.seen import Seen, TellBroken, TellNoted
-from raftstorm.node_image.raft import Raft, Ready
-from raftstorm.node_image.raft.messages import PreVoteResponse, RequestPreVote, RequestVote, VoteResponse
+from raftstorm.harness.simulation.interface import (
+    MessageSummary,
+    RaftState,
+    Report,
+)
+from raftstorm.harness.simulation.rules.seen import Outgoing, Seen
 
 
 class Votes:
-    def __init__(self, broken: TellBroken, noted: TellNoted) -> None:
-        self._broken = broken
-        self._noted = noted
+    def __init__(self, fail: Report, note: Report) -> None:
+        self._fail = fail
+        self._note = note
         self._heard: dict[str, float] = {}
         """When each node last heard a leader's heartbeat, by its own monotonic clock,"""
         self._confirmed: dict[str, float] = {}
@@ -21,56 +24,56 @@ class Votes:
         self._given: dict[tuple[int, str], set[str]] = {}
         """(term, candidate) -> the nodes whose vote has reached it."""
 
-    def arrives(self, voter: str, term: int, candidate: str) -> None:
+    def on_vote_received(self, voter: str, term: int, candidate: str) -> None:
         self._given.setdefault((term, candidate), set()).add(voter)
 
-    def hears_leader(self, voter: str, monotonic: float) -> None:
+    def on_heartbeat(self, voter: str, monotonic: float) -> None:
         self._heard[voter] = monotonic
 
-    def answers_leader(self, voter: str) -> None:
+    def on_heartbeat_response(self, voter: str) -> None:
         """From now on that leader may have a lease."""
         if voter in self._heard:
             self._confirmed[voter] = self._heard[voter]
 
-    def replaced(self, name: str) -> None:
+    def on_replace(self, name: str) -> None:
         self._heard.pop(name, None)
         self._confirmed.pop(name, None)
 
-    def asked(
-        self, seen: Seen, ready: Ready, candidate: str, request: RequestVote | RequestPreVote, now: float
+    def on_vote_request(
+        self, seen: Seen, outgoing: Outgoing, candidate: str, request: MessageSummary, now: float
     ) -> None:
         """`ready`: what the node does about it. A candidate to which the leader itself hands over may have every
         vote."""
         voter = seen.raft.id
         passed_s = now - self._confirmed.get(voter, -inf)
-        if passed_s >= seen.lease_s or (type(request) is RequestVote and request.transfer):
+        if passed_s >= seen.lease_s or request.transfer:
             return
-        for to, answer in (*ready.messages, *ready.messages_after_sync):
-            if to == candidate and type(answer) in (VoteResponse, PreVoteResponse) and answer.granted:  # type: ignore[union-attr]
-                would = "votes" if type(answer) is VoteResponse else "would vote"
+        for to, answer in outgoing:
+            if to == candidate and answer.kind in ("vote_response", "pre_vote_response") and not answer.reject:
+                would = "votes" if answer.kind == "vote_response" else "would vote"
                 what = (
                     f"{voter} {would} for {candidate} {passed_s * 1000:.0f} ms after a heartbeat that it has answered"
                 )
                 at = {"term": request.term, "candidate": candidate, "passed_s": round(passed_s, 6)}
-                self._noted("voters-keep-leases", what, node=voter, **at)
+                self._note("voters-keep-leases", what, node=voter, **at)
 
-    def changes(self, seen: Seen, raft: Raft, request: RequestVote | None) -> None:
+    def on_vote_change(self, seen: Seen, raft: RaftState, request: MessageSummary | None) -> None:
         """Its term or vote is another than at its last Ready. `request`: what it has just been asked."""
         (term, vote), before = (raft.term, raft.vote), seen.vote
         if term < before[0]:
             what = f"{raft.id} goes back from term {before[0]} to term {term}"
-            self._broken("terms-only-grow", what, node=raft.id, term=term, before=before[0])
+            self._fail("terms-only-grow", what, node=raft.id, term=term, before=before[0])
         if term == before[0] and before[1] is not None:
             does = f"votes for {vote}" if vote is not None else "has a vote to give again"
             what = f"{raft.id} {does} in term {term}, after it has voted for {before[1]} there"
-            self._broken("one-vote-a-term", what, node=raft.id, term=term, candidate=vote, voted_for=before[1])
+            self._fail("one-vote-a-term", what, node=raft.id, term=term, candidate=vote, voted_for=before[1])
         if vote not in (None, raft.id) and request is not None and request.term == term:
-            self._compares(seen, raft, request)
+            self._check_up_to_date(seen, raft, request)
         seen.vote = (term, vote)
 
-    def _compares(self, seen: Seen, raft: Raft, request: RequestVote) -> None:
+    def _check_up_to_date(self, seen: Seen, raft: RaftState, request: MessageSummary) -> None:
         own = (seen.log.last_term, seen.log.last)
-        asked = (request.last_term, request.last_index)
+        asked = (request.log_term, request.index)
         if own > asked:
             what = (
                 f"{raft.id}, whose log ends with entry {own[1]} of term {own[0]}, votes in term {raft.term} for "
@@ -82,12 +85,12 @@ class Votes:
                 "other_last_index": asked[1],
                 "other_last_term": asked[0],
             }
-            self._broken("voters-compare-logs", what, node=raft.id, term=raft.term, candidate=raft.vote, **logs)
+            self._fail("voters-compare-logs", what, node=raft.id, term=raft.term, candidate=raft.vote, **logs)
 
-    def elect(self, seen: Seen, raft: Raft) -> None:
+    def on_elected(self, seen: Seen, raft: RaftState) -> None:
         """It leads its term now."""
         voters = {*self._given.get((raft.term, raft.id), ()), raft.id}
-        if seen.agree(voters):
+        if seen.is_quorum(voters):
             return
         who = sorted(voters)
         what = f"{raft.id} leads term {raft.term} with the votes of {' and '.join(who)} alone"
@@ -97,7 +100,7 @@ class Votes:
             for voter in sorted(given - voters)
             if candidate == raft.id and term < raft.term
         }
-        if old and seen.agree({*voters, *old}):
+        if old and seen.is_quorum({*voters, *old}):
             terms = ", ".join(f"{voter}'s of term {term}" for voter, term in old.items())
             what = f"{raft.id} leads term {raft.term} with the votes of {' and '.join(who)}, and {terms}"
-        self._broken("elected-by-a-quorum", what, node=raft.id, term=raft.term, votes=who, old_votes=old)
+        self._fail("elected-by-a-quorum", what, node=raft.id, term=raft.term, votes=who, old_votes=old)

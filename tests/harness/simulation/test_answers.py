@@ -8,9 +8,9 @@ from typing import Any, cast
 import msgpack
 import pytest
 
+from raftstorm.harness.simulation.interface import Committed
 from raftstorm.harness.simulation.rules.answers import Answers
 from raftstorm.harness.simulation.rules.states import States
-from raftstorm.harness.simulation.safety import Committed
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, Snapshot
 from raftstorm.node_image.replica.command import encode
 from raftstorm.node_image.replica.machine import StateMachine
@@ -39,11 +39,11 @@ class Clients:
 
         self.answers = Answers(lambda rule, what, **details: self.broken.append(rule), committed, stored)
         for each in committed:
-            self.answers.commits(each.entry)
+            self.answers.on_commit(each.entry)
 
     def ask(self, request: dict[str, Any], index: int, applied: int = 9, **answer: Any) -> list[str]:
-        self.answers.asked("n1", 7, request)
-        self.answers.given("n1", applied, 7, {"id": 1, "ok": True, "index": index, **answer})
+        self.answers.on_request("n1", 7, request)
+        self.answers.on_response("n1", applied, 7, {"id": 1, "ok": True, "index": index, **answer})
         return self.broken
 
 
@@ -99,7 +99,7 @@ def test_the_index_of_a_read(mode: str, index: int, broken: list[str]) -> None:
 def test_refusals_and_unknown_requests_prove_nothing() -> None:
     clients = Clients([])
     assert clients.ask(WRITE, 8, ok=False) == []
-    clients.answers.given("n1", 0, 7, {"id": 1, "ok": True, "index": 8})
+    clients.answers.on_response("n1", 0, 7, {"id": 1, "ok": True, "index": 8})
     assert clients.ask({"id": [1], "op": "write"}, 8) == []
     assert clients.ask({"id": 1, "op": "transfer"}, 8) == []
 
@@ -130,11 +130,11 @@ def judged(change: Callable[[list[Any]], None], before: Sequence[int] = ()) -> s
 
     states = States(cast(Any, broken), committed)
     for index in before:
-        states.saw_snapshot("n2", snapshot_at(committed, index, nothing), 100)
+        states.on_snapshot("n2", snapshot_at(committed, index, nothing), 100)
     snapshot = snapshot_at(committed, 3, change)
     for _ in range(2):  # known by now
         try:
-            states.saw_snapshot("n1", snapshot, 100)
+            states.on_snapshot("n1", snapshot, 100)
         except Stop:
             return found[0]
     return None
@@ -187,5 +187,5 @@ def test_a_transaction_that_was_refused_has_changed_nothing() -> None:
     machine.apply(committed[0].entry)
     parts = msgpack.unpackb(machine.snapshot())
     parts[3][1]["a"] = ["list", [1]]
-    states.saw_snapshot("n1", Snapshot(1, 1, Configuration(frozenset({"n1"})), msgpack.packb(parts)), 100)
+    states.on_snapshot("n1", Snapshot(1, 1, Configuration(frozenset({"n1"})), msgpack.packb(parts)), 100)
     assert found[0] == "refused-changes-nothing"

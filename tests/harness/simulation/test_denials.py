@@ -22,4 +22,4 @@ def test_a_leader_is_deposed_before_it_has_committed(bug: str | None) -> None:
     pass_time(cluster, 2)
     assert cluster.leader is None
     assert len(found) == (bug is not None)
-    assert all("has failed (not-leader), and entry 2 of term 1, which holds it, may still be" in text for text in found)
+    assert all("has failed (not-leader), but entry 2 of term 1, which holds it, may still be" in text for text in found)

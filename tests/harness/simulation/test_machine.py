@@ -190,7 +190,7 @@ def test_a_node_that_fails_while_it_recovers_does_not_start(monkeypatch: pytest.
     machine = lead(cluster)
     machine.kill()
     with monkeypatch.context() as patched:
-        patched.setattr("raftstorm.harness.simulation.machine.Node", fails)
+        patched.setattr("raftstorm.harness.simulation.bundled.implementation.Node", fails)
         assert not machine.start()
     assert not machine.runs
     assert "CRITICAL the node failed" in machine.log[-1]

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.simulation.bundled import messages as codec
 from raftstorm.harness.simulation.network import DELAY_S, FREE, Network
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 from raftstorm.node_image.raft.messages import PreVoteResponse
@@ -26,7 +27,7 @@ class Pair:
         self.arrived: list[int] = []
         self.times: list[int] = []
         self.events: Counter[str] = Counter()
-        self.network = Network(self.world, Random(seed), self._deliver, self)
+        self.network = Network(self.world, Random(seed), codec, self._deliver, self)
 
     def _deliver(self, sender: str, to: str, message: object) -> None:
         assert isinstance(message, PreVoteResponse)
@@ -181,7 +182,7 @@ def test_a_slow_link_delays_and_keeps_the_order() -> None:
 def test_what_goes_to_many_is_sent_as_one_and_arrives_as_many() -> None:
     world = VirtualWorld()
     arrived: list[tuple[str, object]] = []
-    network = Network(world, Random(1), lambda sender, to, message: arrived.append((to, message)))
+    network = Network(world, Random(1), codec, lambda sender, to, message: arrived.append((to, message)))
     message = PreVoteResponse(7, True)
     for to in ("b", "c"):
         network.send("a", to, message)

@@ -8,6 +8,8 @@ from typing import Any, cast
 
 import pytest
 
+from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
+from raftstorm.harness.simulation.bundled.messages import summarize
 from raftstorm.harness.simulation.rules import Rules
 from raftstorm.harness.simulation.rules.stated import RULES, told
 from raftstorm.node_image.driver.effects import Clocks
@@ -61,7 +63,7 @@ class Scene:
     def __init__(self, committed: Sequence[Any] = ()) -> None:
         self.broken: list[str] = []
         self.texts: list[str] = []
-        self.rules = Rules(cast(Any, self._tell), self._tell, committed)
+        self.rules = Rules(BundledImplementation(), cast(Any, self._tell), self._tell, committed)
         self.number = 0
         self.now = 0.0
 
@@ -71,11 +73,11 @@ class Scene:
             self.texts.append(told(rule, what))
 
     def start(self, made: Made, lease_s: float = 1.0) -> Made:
-        self.rules.saw_start(cast(Raft, made), lease_s)
+        self.rules.on_start(cast(Raft, made), lease_s)
         return made
 
     def hear(self, made: Made, sender: str, message: Message) -> None:
-        self.rules.hears(cast(Raft, made), sender, message, Clocks(self.now, self.now))
+        self.rules.on_receive(cast(Raft, made), sender, summarize(message), Clocks(self.now, self.now))
 
     def ready(
         self,
@@ -92,14 +94,14 @@ class Scene:
         ready = Ready(
             self.number, vote, entries, snapshot, (), tuple(messages), tuple(committed), tuple(reads), changed=False
         )
-        self.rules.saw_ready(cast(Raft, made), ready)
-        self.rules.saw_step()
+        self.rules.on_ready(cast(Raft, made), ready)
+        self.rules.on_step()
         if durable:
             self.sync(made)
 
     def sync(self, made: Made) -> None:
-        self.rules.synced(made.id, self.rules.handed(made.id))
-        self.rules.saw_persisted(cast(Raft, made), self.number)
+        self.rules.on_synced(made.id, self.rules.last_ready(made.id))
+        self.rules.on_persisted(cast(Raft, made), self.number)
 
     def append(self, made: Made, *terms: int, **more: Any) -> None:
         """Adds entries at the end of its log."""
@@ -142,7 +144,7 @@ def test_a_broken_rule_is_told_with_what_was_done_the_rule_and_its_source() -> N
     for name, rule in RULES.items():
         assert name == name.lower()
         assert rule.text == rule.text.strip(" .")
-        assert rule.source.startswith(("Raft paper", "Ongaro's dissertation", "client protocol"))
+        assert rule.source.startswith(("Raft paper", "Ongaro's dissertation", "client protocol", "node protocol"))
 
 
 # Votes
@@ -154,7 +156,7 @@ def test_a_vote_is_durable_before_it_leaves(scene: Scene, message: VoteResponse 
     made = scene.start(Made("n1"))
     made.term, made.vote = 2, "n1" if isinstance(message, RequestVote) else "n2"
     scene.ready(made, durable=durable)
-    scene.rules.saw_send("n1", "n2", message)
+    scene.rules.on_send("n1", "n2", summarize(message))
     assert scene.broken == ([] if durable else ["votes-are-durable-first"])
 
 
@@ -162,14 +164,14 @@ def test_what_a_node_believes_to_be_durable_counts_only_after_a_sync(scene: Scen
     made = scene.start(Made("n1"))
     made.term, made.vote = 2, "n2"
     scene.ready(made, durable=False)
-    scene.rules.saw_persisted(cast(Raft, made), scene.number)
-    scene.rules.saw_send("n1", "n2", VoteResponse(2, True))
+    scene.rules.on_persisted(cast(Raft, made), scene.number)
+    scene.rules.on_send("n1", "n2", summarize(VoteResponse(2, True)))
     assert scene.broken == ["votes-are-durable-first"]
 
 
 def test_a_refusal_needs_nothing(scene: Scene) -> None:
     scene.start(Made("n1"))
-    scene.rules.saw_send("n1", "n2", VoteResponse(7, False))
+    scene.rules.on_send("n1", "n2", summarize(VoteResponse(7, False)))
     assert scene.broken == []
 
 
@@ -228,7 +230,7 @@ def test_a_vote_of_another_term_elects_nobody(scene: Scene) -> None:
 def test_an_entry_is_durable_before_it_is_said_to_be_held(scene: Scene, match: int, holds: bool) -> None:
     made = scene.start(Made("n1", terms=[1, 1, 1]))
     scene.append(made, 1, durable=False)
-    scene.rules.saw_send("n1", "n2", AppendAccepted(1, match))
+    scene.rules.on_send("n1", "n2", summarize(AppendAccepted(1, match)))
     assert scene.broken == ([] if holds else ["entries-are-durable-first"])
 
 
@@ -305,7 +307,7 @@ def test_a_follower_commits_what_it_has_accepted(led: Scene, accepted: int, hold
 
 def test_what_it_accepted_before_it_was_replaced_does_not_count(led: Scene) -> None:
     led.follow(led.start(Made("n2", 4, terms=[1, 3])), "n1", AppendEntries(4, 2, 3, 0, ()), 2)
-    led.rules.replaced("n2")
+    led.rules.on_replace("n2")
     follower = led.start(Made("n2", 4, terms=[1, 3]))
     follower.commit = 2
     led.ready(follower)
@@ -324,14 +326,14 @@ def test_a_snapshot_may_take_the_place_of_a_log_that_was_not_committed(scene: Sc
     """And may not be durable yet when the node ends. (Found by the seeds 766788830 of 60 s, where the log was longer,
     and 3000607, where it ended at the same index.)"""
     follower = scene.start(Made("n2", terms=log))
-    scene.rules.saw_send("n2", "n1", AppendAccepted(2, len(log)))
+    scene.rules.on_send("n2", "n1", summarize(AppendAccepted(2, len(log))))
     follower.terms = [1, 1, 3]
     scene.ready(follower, durable=False, snapshot=Snapshot(3, 3, FIVE, b""))
     for terms in (log, [1, 1, 3]):
         follower.terms = terms
         scene.start(follower)
     assert scene.broken == []
-    scene.rules.saw_send("n2", "n1", AppendAccepted(3, 3))
+    scene.rules.on_send("n2", "n1", summarize(AppendAccepted(3, 3)))
     follower.terms = [1, 1]
     scene.start(follower)
     assert scene.broken == ["entries-are-kept"]
@@ -390,7 +392,7 @@ def test_a_log_that_has_the_snapshots_last_entry_keeps_what_follows(led: Scene, 
     ],
 )
 def test_what_is_committed_by_counting(led: Scene, accepting: tuple[str, ...], index: int, broken: list[str]) -> None:
-    leader = cast(Made, led.rules._seen["n1"].raft)
+    leader = cast(Made, led.rules._nodes["n1"].raft)
     for name in accepting:
         led.hear(leader, name, AppendAccepted(4, 3))
     leader.commit = index
@@ -400,7 +402,7 @@ def test_what_is_committed_by_counting(led: Scene, accepting: tuple[str, ...], i
 
 @pytest.mark.parametrize("answer", [AppendAccepted(3, 3), AppendAccepted(4, 2)])
 def test_what_was_said_in_another_term_or_of_less_does_not_count(led: Scene, answer: AppendAccepted) -> None:
-    leader = cast(Made, led.rules._seen["n1"].raft)
+    leader = cast(Made, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, answer)
     leader.commit = 3
@@ -409,7 +411,7 @@ def test_what_was_said_in_another_term_or_of_less_does_not_count(led: Scene, ans
 
 
 def test_a_leader_counts_itself_when_its_own_entry_is_durable(led: Scene) -> None:
-    leader = cast(Made, led.rules._seen["n1"].raft)
+    leader = cast(Made, led.rules._nodes["n1"].raft)
     led.append(leader, 4, durable=False)
     for name in ("n2", "n3"):
         led.hear(leader, name, AppendAccepted(4, 4))
@@ -498,7 +500,7 @@ def test_a_snapshot_names_the_members_at_its_end(scene: Scene, named: Configurat
     follower = scene.start(Made("n2", 4, configuration=THREE))
     follower.terms, follower.configuration = [4, 4, 4], FIVE
     scene.ready(follower, entry(1, 4, JOINT), entry(2, 4), entry(3, 4, FIVE))
-    scene.rules.saw_snapshot(cast(Raft, follower), Snapshot(2, 4, named, b""), 100)
+    scene.rules.on_snapshot(cast(Raft, follower), Snapshot(2, 4, named, b""))
     assert scene.broken == ([] if holds else ["snapshots-name-their-members"])
 
 
@@ -509,7 +511,7 @@ def test_a_snapshot_names_the_members_at_its_end(scene: Scene, named: Configurat
 def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool) -> None:
     scene = Scene([None] * 3)
     follower = scene.start(Made("n2", 4))
-    scene.rules.saw_read(cast(Raft, follower), 7)
+    scene.rules.on_read(cast(Raft, follower), 7)
     scene.ready(follower, reads=[ReadState(7, index)])
     assert scene.broken == ([] if holds else ["reads-see-what-is-committed"])
 
@@ -526,11 +528,11 @@ def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool
 @pytest.mark.parametrize("asker", ["n1", "n4"])
 def test_reads(led: Scene, index: int, answers: tuple[str, ...], broken: list[str], asker: str) -> None:
     """Answers that came before the read confirm nothing."""
-    leader = cast(Made, led.rules._seen["n1"].raft)
+    leader = cast(Made, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, HeartbeatResponse(4, 1))
     if asker == "n1":
-        led.rules.saw_read(cast(Raft, leader), 7)
+        led.rules.on_read(cast(Raft, leader), 7)
     else:
         led.hear(leader, asker, ReadIndexRequest(4, 7))
     for name in answers:
@@ -544,21 +546,21 @@ def test_reads(led: Scene, index: int, answers: tuple[str, ...], broken: list[st
 
 @pytest.mark.parametrize(("now", "wall", "holds"), [(0.99, 0.99, True), (1.1, 1.1, False), (1.1, 0.1, False)])
 def test_leases_end_in_time(led: Scene, now: float, wall: float, holds: bool) -> None:
-    leader = cast(Made, led.rules._seen["n1"].raft)
+    leader = cast(Made, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, HeartbeatResponse(4, 1))
     assert led.rules.lease_ends("n1") == 1.0
-    led.rules.saw_lease(cast(Raft, leader), 3, now, wall)
+    led.rules.on_lease_read(cast(Raft, leader), 3, now, wall)
     assert led.broken == ([] if holds else ["leases-end-in-time"])
     assert ("set back by 1.0 s" in "".join(led.texts)) == (wall < 0.5)
 
 
 def test_a_lease_ends_with_a_transfer(led: Scene) -> None:
-    leader = cast(Made, led.rules._seen["n1"].raft)
+    leader = cast(Made, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, HeartbeatResponse(4, 1))
-    led.rules.saw_send("n1", "n2", TimeoutNow(4))
-    led.rules.saw_lease(cast(Raft, leader), 3, 0.1, 0.1)
+    led.rules.on_send("n1", "n2", summarize(TimeoutNow(4)))
+    led.rules.on_lease_read(cast(Raft, leader), 3, 0.1, 0.1)
     assert led.broken == ["leases-end-with-a-transfer"]
 
 
@@ -579,7 +581,7 @@ def test_a_voter_keeps_a_lease_that_it_has_confirmed_also_after_a_restart(
     """`round_`: 0 confirms nothing."""
     voter = scene.start(Made("n2", 4))
     scene.hear(voter, "n1", Heartbeat(4, 0, round_))
-    scene.rules.saw_send("n2", "n1", HeartbeatResponse(4, round_))
+    scene.rules.on_send("n2", "n1", summarize(HeartbeatResponse(4, round_)))
     scene.start(voter)
     scene.now = now
     scene.hear(voter, "n3", request_)

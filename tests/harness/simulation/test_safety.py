@@ -8,8 +8,8 @@ from typing import Any, cast
 
 import pytest
 
-from raftstorm.harness.simulation.rules.states import running_hash
-from raftstorm.harness.simulation.safety import Safety, Violation
+from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
+from raftstorm.harness.simulation.safety import Safety, Violation, running_hash
 from raftstorm.harness.world.virtual import Halted
 from raftstorm.node_image.driver.effects import Clocks
 from raftstorm.node_image.driver.node import Node
@@ -55,13 +55,13 @@ def ready(*entries: Entry, committed: tuple[Entry, ...] = (), snapshot: Snapshot
 class Checked:
     def __init__(self) -> None:
         self.found = 0
-        self.safety = Safety(lambda: 5, self._find)
+        self.safety = Safety(BundledImplementation(), lambda: 5, self._find)
 
     def _find(self) -> None:
         self.found += 1
 
     def sees(self, log: Log, what: Ready) -> None:
-        self.safety.saw_ready(cast(Raft, log), what)
+        self.safety.on_ready(cast(Raft, log), what)
 
     def violated(self, log: Log, what: Ready, property: str) -> None:
         with pytest.raises(Violation, match=property):
@@ -95,28 +95,28 @@ def test_two_leaders_of_one_term(checked: Checked) -> None:
 
 def test_two_votes_in_a_term(checked: Checked) -> None:
     safety = checked.safety
-    safety.saw_send("n3", "n1", VoteResponse(2, True))
-    safety.saw_send("n3", "n1", VoteResponse(2, True))
-    safety.saw_send("n3", "n2", VoteResponse(2, False))
-    safety.saw_send("n3", "n2", RequestPreVote(9, 0, 0))
-    safety.saw_send("n3", "n2", VoteResponse(3, True))
+    safety.on_send("n3", "n1", VoteResponse(2, True))
+    safety.on_send("n3", "n1", VoteResponse(2, True))
+    safety.on_send("n3", "n2", VoteResponse(2, False))
+    safety.on_send("n3", "n2", RequestPreVote(9, 0, 0))
+    safety.on_send("n3", "n2", VoteResponse(3, True))
     with pytest.raises(Violation):
-        safety.saw_send("n3", "n1", VoteResponse(3, True))
+        safety.on_send("n3", "n1", VoteResponse(3, True))
     checked.seen("n3 votes for n2 and for n1 in term 3: ")
 
 
 def test_a_candidate_votes_for_itself(checked: Checked) -> None:
-    checked.safety.saw_send("n1", "n2", RequestVote(1, 0, 0))
-    checked.safety.saw_send("n1", "n3", RequestVote(1, 0, 0))
+    checked.safety.on_send("n1", "n2", RequestVote(1, 0, 0))
+    checked.safety.on_send("n1", "n3", RequestVote(1, 0, 0))
     with pytest.raises(Violation):
-        checked.safety.saw_send("n1", "n2", VoteResponse(1, True))
+        checked.safety.on_send("n1", "n2", VoteResponse(1, True))
     checked.seen("n1 votes for n1 and for n2 in term 1: ")
 
 
 def test_a_vote_in_a_term_that_was_left(checked: Checked) -> None:
-    checked.safety.saw_send("n3", "n1", VoteResponse(5, True))
+    checked.safety.on_send("n3", "n1", VoteResponse(5, True))
     with pytest.raises(Violation):
-        checked.safety.saw_send("n3", "n1", VoteResponse(4, True))
+        checked.safety.on_send("n3", "n1", VoteResponse(4, True))
     checked.seen("n3 votes in term 4 after one in term 5: ")
 
 
@@ -126,13 +126,13 @@ def test_a_vote_in_a_term_that_was_left(checked: Checked) -> None:
 def test_what_a_node_knows_of_its_vote_after_a_restart(
     checked: Checked, term: int, vote: str | None, knows: bool
 ) -> None:
-    checked.safety.saw_send("n3", "n1", VoteResponse(5, True))
+    checked.safety.on_send("n3", "n1", VoteResponse(5, True))
     again = cast(Raft, Log("n3", term=term, vote=vote))
     if knows:
-        checked.safety.saw_start(again)
+        checked.safety.on_start(again)
         return
     with pytest.raises(Violation):
-        checked.safety.saw_start(again)
+        checked.safety.on_start(again)
     checked.seen("n3 starts again in term ")
     assert checked.safety.violation is not None
     assert checked.safety.violation.rule == ("terms-are-kept" if term < 5 else "votes-are-kept")
@@ -228,11 +228,11 @@ def applied(name: str, index: int, hash: str) -> Node:
 
 
 def test_states_that_differ_though_logs_are_equal(checked: Checked) -> None:
-    checked.safety.saw_step(applied("n1", 4, "abc"))
-    checked.safety.saw_step(applied("n2", 4, "abc"))
-    checked.safety.saw_step(applied("n2", 5, "def"))
+    checked.safety.on_step(applied("n1", 4, "abc"))
+    checked.safety.on_step(applied("n2", 4, "abc"))
+    checked.safety.on_step(applied("n2", 5, "def"))
     with pytest.raises(Violation):
-        checked.safety.saw_step(applied("n1", 5, "xyz"))
+        checked.safety.on_step(applied("n1", 5, "xyz"))
     checked.seen("n1 applied something else up to entry 5")
 
 
@@ -241,9 +241,9 @@ def test_an_entry_that_was_left_out(checked: Checked) -> None:
     checked.sees(Log("n1", 1, 1, 1, 1), ready(*entries, committed=entries))
     empty = "00" * 16
     for name, index, hashed in (("n1", 1, entries[:1]), ("n1", 4, entries), ("n2", 1, entries[:1])):
-        checked.safety.saw_step(applied(name, index, running_hash(empty, hashed)))
+        checked.safety.on_step(applied(name, index, running_hash(empty, hashed)))
     with pytest.raises(Violation):
-        checked.safety.saw_step(applied("n2", 4, running_hash(empty, [entries[0], *entries[2:]])))
+        checked.safety.on_step(applied("n2", 4, running_hash(empty, [entries[0], *entries[2:]])))
     checked.seen("n2 has applied the log up to entry 4, and left out entry 2: ")
 
 
@@ -274,8 +274,8 @@ def test_a_violation_ends_the_world_and_is_no_failure_of_the_node() -> None:
     machine = lead(cluster)
 
     def forge(node: Any, clocks: Any) -> list[Any]:
-        cluster.safety.saw_send("n9", "n1", VoteResponse(9, True))
-        cluster.safety.saw_send("n9", "n2", VoteResponse(9, True))
+        cluster.safety.on_send("n9", "n1", VoteResponse(9, True))
+        cluster.safety.on_send("n9", "n2", VoteResponse(9, True))
         return []
 
     cluster.world.call_later(lambda: machine.give(forge))
@@ -310,10 +310,10 @@ class Leased(Log):
 def test_a_lease_that_outlives_its_term(now: float, over: bool) -> None:
     """Dissertation 6.4.1: whoever is elected finds that older leases have run out."""
     old = cast(Raft, Leased("n1", term=1, role=Role.LEADER))
-    safety = Safety(lambda: 5, running=lambda: [(old, Clocks(now, 0.0))])
+    safety = Safety(BundledImplementation(), lambda: 5, running=lambda: [(old, Clocks(now, 0.0))])
     new = cast(Raft, Log("n2", term=2, role=Role.LEADER))
     if over:
-        safety.saw_ready(new, ready())
+        safety.on_ready(new, ready())
         return
     with pytest.raises(Violation, match="n2 leads term 2, and n1 still has a lease of term 1"):
-        safety.saw_ready(new, ready())
+        safety.on_ready(new, ready())

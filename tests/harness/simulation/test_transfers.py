@@ -19,4 +19,4 @@ def test_a_transfer_to_a_node_that_is_down(bug: str | None) -> None:
         lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))
         pass_time(cluster, 0.45)
     assert len(found) == (bug is not None)
-    assert all(", has taken no commands for " in text for text in found)
+    assert all(", has refused commands for " in text for text in found)

@@ -1,0 +1,81 @@
+"""Runs the bundled node, or a `--node-source` copy of it, in the simulator's process."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Mapping
+from random import Random
+from typing import Any, Final, cast
+
+from raftstorm import node_image
+from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.simulation import interface
+from raftstorm.harness.simulation.bundled import messages
+from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
+from raftstorm.harness.simulation.interface import CorruptStorage, Ledger, NodeSettings, Observations, Timing
+from raftstorm.harness.simulation.observed import instrumented, recovered_tail
+from raftstorm.node_image.driver.config import NodeConfig
+from raftstorm.node_image.driver.node import Node
+from raftstorm.node_image.raft import ChangeRefused, Configuration, Entry, Raft
+from raftstorm.node_image.raft.configurations import decode_configuration
+from raftstorm.node_image.storage import Corrupt
+
+PROGRESS_TIMEOUTS: Final = 12.0
+"""An undisturbed election takes one or two election timeouts, and few elections are split."""
+
+
+def node_settings(**settings: Any) -> NodeSettings:
+    return NodeConfig(**settings)
+
+
+class BundledImplementation:
+    """An `Implementation`. A `modified` copy may take longer than the original to abandon a leadership transfer."""
+
+    name = "the bundled node"
+    codec: interface.MessageCodec = messages
+
+    def __init__(self, *, modified: bool = False) -> None:
+        self.timing = Timing(progress=PROGRESS_TIMEOUTS, transfer=Timing().transfer if modified else 1.0)
+        self.features = frozenset(FEATURES)
+        if not getattr(node_image, "FOLLOWS_CONVENTIONS", True):
+            self.features -= {CONVENTIONS}
+        self._instrumented: dict[type[Raft], type[Raft]] = {}
+
+    def create_node(
+        self, config: Any, files: Mapping[str, bytes], rng: Random, clocks: Any, observations: Observations
+    ) -> interface.Node:
+        try:
+            return cast(interface.Node, Node(config, files, rng, clocks))
+        except Corrupt as error:
+            raise CorruptStorage(str(error)) from error
+
+    def observe(self, node: Node, files: Mapping[str, bytes], observations: Observations) -> None:
+        base = type(node.raft)
+        if base not in self._instrumented:
+            self._instrumented[base] = instrumented(base, observations)
+        node.raft.__class__ = self._instrumented[base]
+        observations.on_start(node.raft, recovered_tail(node, files), node.config.raft.lease_s)
+
+    def application_checker(self, ledger: Ledger, config: NodeSettings) -> KeyValueChecker:
+        return KeyValueChecker(ledger, config.session_ttl_entries)
+
+    def configuration_of(self, entry: Entry) -> Configuration:
+        return decode_configuration(entry.data)
+
+    def refuses_proposals(self, node: Node, now: float) -> bool:
+        try:
+            node.raft.propose((), now)  # an empty proposal changes nothing
+        except ChangeRefused:
+            return True
+        return False
+
+    def is_node_failure(self, error: Exception) -> bool:
+        """Raises BadInput if a modified copy lacks an attribute that the simulator needs."""
+        *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+        if isinstance(error, AttributeError) and frame.f_globals["__name__"].startswith(f"{interface.__package__}."):
+            raise BadInput(f"The node in --node-source lacks something that the simulator needs: {error}.") from error
+        return True
+
+    def close(self) -> None:
+        self._instrumented.clear()

@@ -1,0 +1,50 @@
+"""Creates the nodes of a run with `--node-command`, all hosted by one adapter process."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from random import Random
+
+from raftstorm.harness.simulation.external import messages
+from raftstorm.harness.simulation.external.node import ExternalNode
+from raftstorm.harness.simulation.external.process import AdapterProcess
+from raftstorm.harness.simulation.external.session import AdapterSession, Configuration, Entry
+from raftstorm.harness.simulation.interface import Clocks, Ledger, MessageCodec, NodeSettings, Observations
+
+
+class ExternalImplementation:
+    """An `Implementation` that owns `process` and closes it."""
+
+    codec: MessageCodec = messages
+
+    def __init__(self, process: AdapterProcess, names: Sequence[str]) -> None:
+        self.process = process
+        self._session = AdapterSession(process, names)
+        self.name = process.hello.name
+        self.features = self._session.features
+        self.timing = process.hello.timing
+
+    def create_node(
+        self, config: NodeSettings, files: Mapping[str, bytes], rng: Random, clocks: Clocks, observations: Observations
+    ) -> ExternalNode:
+        return ExternalNode(self._session, config, files, rng, observations)
+
+    def observe(self, node: ExternalNode, files: Mapping[str, bytes], observations: Observations) -> None:
+        observations.on_start(node.raft, node.raft.recovered)
+
+    def application_checker(self, ledger: Ledger, config: NodeSettings) -> None:
+        """The state machine belongs to the harness, so it is not under test."""
+
+    def configuration_of(self, entry: Entry) -> Configuration:
+        assert entry.configuration is not None
+        return entry.configuration
+
+    def refuses_proposals(self, node: ExternalNode, now: float) -> bool:
+        return node.transfer_overdue
+
+    def is_node_failure(self, error: Exception) -> bool:
+        """The library runs in another process, so every exception here is a harness or adapter error."""
+        return False
+
+    def close(self) -> None:
+        self.process.close()
