@@ -1,8 +1,7 @@
-"""Values as keys: two JSON values are the same value exactly if their canonical forms are equal.
+"""Canonical forms of JSON values, for hashing and comparing them.
 
-Python's own equality does not suffice: it treats `True` as `1`, and lists and objects cannot be hashed. The rules are
-those of JSON itself: numbers are numbers (`1` and `1.0` are one value, as in RFC 8785), booleans are not numbers, and
-the order of an object's members has no meaning.
+Python's equality treats `True` as `1` and cannot hash lists or dicts. These forms follow JSON instead: `1` equals `1.0`
+(as in RFC 8785), booleans are not numbers, and the order of an object's members is irrelevant.
 """
 
 from __future__ import annotations
@@ -12,9 +11,7 @@ from typing import Any
 
 
 def canonical(value: Any) -> Hashable:
-    """A hashable form. Strings, integers and null are their own, so that it costs nearly nothing for them.
-
-    Raises TypeError for anything that is not a JSON value."""
+    """Returns a hashable form; strings, integers and null stay as they are. Raises TypeError for non-JSON values."""
     kind = type(value)
     if kind is int or kind is str or value is None:
         return value  # type: ignore[no-any-return]
@@ -30,7 +27,7 @@ def canonical(value: Any) -> Hashable:
 
 
 def from_canonical(form: Any) -> Any:
-    """The original JSON value, for people."""
+    """Converts a canonical form back to its JSON value."""
     match form:
         case ("boolean", name):
             return name == "true"

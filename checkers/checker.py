@@ -1,7 +1,6 @@
-"""What every checker is: a function from a recording to a result, without side effects.
+"""The checker interface: a pure function from a recording to a result.
 
-Checkers never look at a clock or start a process by themselves. The caller provides a `Budget`, which says when to give
-up and how to process independent parts in parallel.
+Checkers never read a clock or start a process. The caller's `Budget` provides the time limit and parallelism.
 """
 
 from __future__ import annotations
@@ -20,11 +19,11 @@ B = TypeVar("B")
 
 
 class OutOfTime(Exception):
-    """The budget is used up: the answer is unknown."""
+    """The time limit was reached, so the verdict is unknown."""
 
 
 class NotOfModel(ValueError):
-    """An operation that the judged object does not have. `event`: the index of its invocation."""
+    """An operation does not fit the model. `event` is the index of its invocation."""
 
     def __init__(self, event: int, why: str) -> None:
         super().__init__(event, why)  # both, so that it pickles: checkers run in other processes too
@@ -41,14 +40,14 @@ def serial_map(function: Callable[[A], B], items: Iterable[A]) -> Iterator[B]:
 
 @dataclass(frozen=True)
 class Budget:
-    """How long a checker may take, and how it may run in parallel."""
+    """A checker's time limit and its means of running in parallel."""
 
     seconds_left: Callable[[], float] = lambda: float("inf")
     map: Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]] = serial_map
     """Order-preserving map over independent items; function and items must pickle."""
 
     tell: Callable[[int, int], None] = lambda done, of: None
-    """Called with the number of independent parts judged so far and their total, if many are judged without `map`."""
+    """Progress callback for work done without `map`. It receives the number of finished parts and their total."""
 
     def spend(self) -> None:
         """Raises OutOfTime when no time is left. Call it every few thousand steps."""
@@ -58,7 +57,7 @@ class Budget:
 
 @dataclass(frozen=True)
 class Recording:
-    """Everything in a run that checkers judge."""
+    """The data from a run that checkers examine."""
 
     history: History
     traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
@@ -66,7 +65,7 @@ class Recording:
     logs: Mapping[str, str] = field(default_factory=dict)
     """Node name -> its server's log."""
     asked_faults: Sequence[str] = ()
-    """Kinds of fault that the experiment asked for."""
+    """The kinds of fault that the experiment requested."""
     statuses: Sequence[Mapping[str, Any]] = ()
     """The status polls from status.jsonl. They are used for measurements and never affect a verdict."""
 

@@ -1,12 +1,10 @@
-"""Hot loops compiled to machine code by numba, with their types preserved.
+"""A type-preserving decorator that compiles hot loops with numba.
 
-A compiled function uses only numpy arrays and numbers, and may call other compiled functions of its module. It is
-compiled when it is first called (which takes about a second), and the result is stored on disk for later processes, if
-there is a folder for it: NUMBA_CACHE_DIR, that of the source, or the user's cache. So it pays for long histories. Short
-ones are judged by a readable version beside it, which is its reference in the tests.
+A compiled function uses only numpy arrays, numbers and other compiled functions of its module. Compilation takes about
+a second on the first call and is cached in NUMBA_CACHE_DIR, next to the source, or in the user's cache directory. It
+pays off only for large histories; small ones use a plain Python version, which is also the reference in tests.
 
-Importing numba takes half a second. So compiled functions are in modules of their own, named kernels.py, which import
-this one. Callers import kernels.py inside a function, once they know that the history is long.
+Importing numba takes half a second, so compiled functions live in modules named kernels.py that callers import late.
 """
 
 from __future__ import annotations
@@ -24,15 +22,14 @@ R = TypeVar("R")
 
 
 def compiled(function: Callable[P, R]) -> Callable[P, R]:
-    """Decorator: the same function, compiled. It runs without the interpreter's lock."""
+    """Compiles a function. It runs without holding the GIL."""
     fast: Callable[P, R] = numba.njit(nogil=True)(function)
-    _keep(fast)
+    _enable_cache(fast)
     return fast
 
 
-def _keep(function: Any) -> None:
-    """On disk. If nothing can be written there, or the stored result cannot be read, the function is compiled again:
-    numba would raise, and the history would remain undecided."""
-    with suppress(RuntimeError):  # no folder that can be written
+def _enable_cache(function: Any) -> None:
+    """Enables the disk cache. If that is unwritable or corrupt, the function is recompiled instead of raising."""
+    with suppress(RuntimeError):  # no writable cache directory
         function.enable_caching()
         function._cache._guard_against_spurious_io_errors = partial(suppress, OSError, EOFError, UnpicklingError)

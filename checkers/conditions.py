@@ -1,8 +1,6 @@
-"""Conditions among the steps of a transaction: `["at-least", key, number]`, `["is", key, value]`,
-`["none", prefix, null]`.
+"""Condition steps in transactions: `["at-least", key, number]`, `["is", key, value]` and `["none", prefix, null]`.
 
-One that does not hold has the whole transaction refused. They write nothing, and their answer is only that of the
-whole, so checkers of transactions pass them over.
+A false condition aborts the transaction. Conditions neither write nor return anything, so checkers skip them.
 """
 
 from __future__ import annotations

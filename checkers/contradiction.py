@@ -1,4 +1,4 @@
-"""A shrunk contradiction of one object, with helpers for describing it in words."""
+"""A minimized counterexample for one object, and helpers for describing it."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import Final, Generic, Protocol, TypeVar
 from raftstorm.checkers.history import Operation
 
 MOST_TOLD: Final = 12
-"""The most operations that a text lists."""
+"""The maximum number of operations that a description lists."""
 
 Story = tuple[str, str, Sequence[Operation]]
-"""Kind, text, and operations that the text mentions but that are not part of the contradiction."""
+"""An anomaly's kind and text, and any operations outside the counterexample that the text mentions."""
 
 
 class Invoked(Protocol):
@@ -48,15 +48,15 @@ class Case(Generic[Action]):
         return self.by_index[action.invoked]
 
 
-def listed(told: Sequence[str]) -> str:
-    """The first of them, and how many more there are."""
-    more = len(told) - MOST_TOLD
-    return "; ".join(told[:MOST_TOLD]) + (f"; and {more} more" if more > 0 else "")
+def listed(descriptions: Sequence[str]) -> str:
+    """Joins the first descriptions and counts the rest."""
+    more = len(descriptions) - MOST_TOLD
+    return "; ".join(descriptions[:MOST_TOLD]) + (f"; and {more} more" if more > 0 else "")
 
 
-def together(told: Sequence[str]) -> str:
-    """'one, two and three'"""
-    return ", ".join(told[:-1]) + " and " + told[-1]
+def together(descriptions: Sequence[str]) -> str:
+    """Joins descriptions as 'one, two and three'."""
+    return ", ".join(descriptions[:-1]) + " and " + descriptions[-1]
 
 
 def at_most(times: int) -> str:

@@ -36,6 +36,9 @@ from raftstorm.checkers.objects.shrink import Effort, shrink
 from raftstorm.checkers.per_key import together
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
+MAX_SHRUNK: Final = 100
+"""The longest failing prefix that is minimized. A step function offers no way to skip the beginning of a history."""
+SHRINK_STEPS: Final = 100_000
 MAX_DESCRIBED: Final = 6
 """The number of operations that the text of a counterexample lists."""
 
@@ -125,13 +128,12 @@ class StepLinearizability:
             model = _Adapter(self.model, initial() if callable(initial) else initial)
         except Exception as error:
             raise NotOfModel(operations[0].invoked, f"the initial state raised {describe_exception(error)}") from error
-        actions, effort = read_actions(model, operations), Effort(budget)
-        outcome = search(model, actions, effort.verdicts)
+        actions = read_actions(model, operations)
+        outcome = search(model, actions, budget)
         why = "the model is a step function"
         if isinstance(outcome, Linearizable):
             return ObjectResult(Verdict.VALID, SEARCH, why, len(actions), [each.invoked for each in outcome.witness])
-        effort.explaining()
-        anomaly = _explain(model, {op.invoked: op for op in operations}, actions, outcome, effort, budget)
+        anomaly = _explain(model, {op.invoked: op for op in operations}, actions, outcome, budget)
         return ObjectResult(Verdict.INVALID, SEARCH, why, len(actions), anomalies=[anomaly])
 
 
@@ -185,6 +187,7 @@ class _Adapter(Model):
 
     def __init__(self, model: StepModel, initial: Any) -> None:
         self._model = model
+        self.steps = 0
         self._start = _Snapshot(initial)
         read_only = getattr(model, "read_only", ())
         self._read_only = frozenset([read_only] if isinstance(read_only, str) else read_only)
@@ -207,6 +210,7 @@ class _Adapter(Model):
         return call.f == "observe"
 
     def step(self, state: State, call: Call) -> Iterable[State]:
+        self.steps += 1
         op, event = self._ops[call.input], cast(int, call.input)
         try:
             result: Any = self._model.step(cast(_Snapshot, state).copy(), op)
@@ -227,22 +231,32 @@ def _explain(
     operations: Mapping[int, Operation],
     actions: Sequence[Action],
     outcome: Contradiction,
-    effort: Effort,
     budget: Budget,
 ) -> Anomaly:
     rejected = max(outcome.actions, key=lambda action: action.returned)
-    shrunk = shrink(model, actions, outcome, effort)
+    if len(outcome.actions) <= MAX_SHRUNK:
+        limit = model.steps + SHRINK_STEPS
+        effort = Effort(Budget(seconds_left=lambda: budget.seconds_left() if model.steps < limit else 0.0))
+        effort.explaining()
+        shrunk = shrink(model, actions, outcome, effort)
+        core, minimal, size = shrunk.core, shrunk.minimal, len(shrunk.core)
+    else:  # show the rejected operation in its context
+        before = [action for action in outcome.actions if action.returned < rejected.invoked]
+        concurrent = [
+            a for a in actions if a.certain and a.invoked < rejected.returned and a.returned > rejected.invoked
+        ]
+        core, minimal, size = [*before[-MAX_DESCRIBED:], *concurrent], False, len(before) + len(concurrent)
     text = f"the model rejects {_describe(operations[rejected.invoked])} in every order"
-    if others := [operations[action.invoked] for action in shrunk.core if action.invoked != rejected.invoked]:
-        earlier = f"{len(others) - MAX_DESCRIBED:,} earlier operations; " if len(others) > MAX_DESCRIBED else ""
-        text += f", given {earlier}{'; '.join(map(_describe, others[-MAX_DESCRIBED:]))}"
+    if others := [operations[a.invoked] for a in core if a.invoked != rejected.invoked][-MAX_DESCRIBED:]:
+        omitted = size - 1 - len(others)
+        text += f", given {f'{omitted:,} earlier operations; ' * (omitted > 0)}{'; '.join(map(_describe, others))}"
     with suppress(OutOfTime):
         text += f"; a possible state at that point is {_state_before(model, actions, rejected, budget)!r:.200}"
     return Anomaly(
         kind="not-linearizable",
         text=text,
-        operations=[action.invoked for action in shrunk.core],
-        details={"minimal": shrunk.minimal},
+        operations=sorted(action.invoked for action in core),
+        details={"minimal": minimal},
     )
 
 

@@ -1,8 +1,8 @@
-"""Events: the lines of a history, and the terms for what happened.
+"""The event type: one line of a history.
 
 A history is a list of events in the order in which the harness recorded them, and that order (the `index`) is the only
-precedence that checkers may use: an invocation is recorded before its request leaves, a completion after its answer has
-come. Times are nanoseconds since the run began, for people to read.
+precedence that checkers may use: an invocation is recorded before its request leaves, a completion after its response
+has arrived. Times are nanoseconds since the run began.
 
 The three completions are all that a client can know:
 
@@ -21,14 +21,13 @@ import msgspec
 NEMESIS: Final = "nemesis"
 """The `process` of events about faults."""
 LOAD: Final = "load"
-"""`f` of the nemesis: from now on clients do `value["per_second"]` operations, all together; null: as many as they
-can."""
+"""A nemesis event that sets the total request rate to `value["per_second"]`; null means unlimited."""
 NOTE: Final = "note"
-"""`f` of the nemesis: a note about this moment, `value["text"]`."""
+"""A nemesis event that carries a user's note in `value["text"]`."""
 
 
 MOST_TIME_NS: Final = 1 << 62
-"""146 years: a larger number is not a time since a run began."""
+"""146 years, which leaves room for arithmetic in 64-bit integers."""
 
 
 class EventType(StrEnum):
@@ -49,18 +48,18 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     """A client process, or NEMESIS."""
     type: EventType
     f: str
-    """What was done: read, write, cas, txn, ...; for the nemesis the kind of fault."""
+    """The operation (read, write, cas, txn, ...), or the kind of fault."""
     key: str | None = None
     value: Any
-    """What the operation is about (docs/reference/history-format.md has the full list). write: the value; cas:
-    [expected, new]; read: null when invoked, the value seen when ok. An ok cas with the value [expected, new] matched;
-    one that did not match is ok too, with `actual` holding the value that it saw."""
+    """The argument or result: the written value, [expected, new] for a cas, or the value that a read returned.
+    docs/reference/history-format.md lists all operations.
+    """
     actual: Any = msgspec.UNSET
-    """ok cas that did not match: the value that it saw instead (may be null). Left out when it matched."""
+    """The value that a completed cas saw if it did not match; it may be null. Unset if the cas matched."""
     node: str | None = None
     """The node that the client talked to."""
     error: str | None = None
-    """For fail and info: the reason, a short kebab-case word, then perhaps ": " and details."""
+    """The reason for a fail or info, as "kebab-case-code" or "code: details"."""
     log_index: int | None = None
     """write, cas: the log index of the entry; reads: the log index of the state that was read."""
     min_index: int | None = None
@@ -73,4 +72,4 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     fault: str | None = None
     """Nemesis: the id that pairs a fault's begin with its end ("f1", "f2", ...)."""
     evidence: Any = None
-    """Nemesis completions: the proof, read from what was hit (see docs/reference/faults.md)."""
+    """On nemesis completions, the evidence collected from the fault's target."""

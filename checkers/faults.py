@@ -25,7 +25,7 @@ class FaultCoverage:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         table = coverage(recording.history.nemesis, recording.asked_faults)
-        asked = [row for row in table if row["kind"] in recording.asked_faults]  # others somebody has tried by hand
+        asked = [row for row in table if row["kind"] in recording.asked_faults]  # the rest were injected manually
         reasons = [reason for row in asked if (reason := _missing(row))]
         if (bypass := _bypass(recording.history.nemesis)) and not any(bypass in reason for reason in reasons):
             reasons.append(f"traffic bypassed a partition: {bypass}")
@@ -42,8 +42,8 @@ def _missing(row: Mapping[str, Any]) -> str | None:
     if row["effective"]:
         return None
     if not row["asked"]:
-        return f"no {row['kind']} was begun: the run was too short for it"
-    return f"no {row['kind']} took effect of {row['asked']} asked for ({row['reason']})"
+        return f"no {row['kind']} was started: the run was too short"
+    return f"no {row['kind']} took effect out of {row['asked']} requested ({row['reason']})"
 
 
 def _bypass(nemesis: Sequence[Event]) -> str | None:
@@ -57,8 +57,7 @@ def _bypass(nemesis: Sequence[Event]) -> str | None:
 
 
 def coverage(nemesis: Sequence[Event], asked_kinds: Sequence[str]) -> list[dict[str, Any]]:
-    """For each kind of fault: how many were requested, took effect, and were lifted, and the latest reason for one that
-    did not take effect."""
+    """Counts the requested, effective and healed faults of each kind, with the latest reason for a failure."""
     kinds = dict.fromkeys([*asked_kinds, *(event.f for event in nemesis if event.fault is not None)])
     rows = {kind: {"kind": kind, "asked": 0, "effective": 0, "lifted": 0, "reason": None} for kind in kinds}
     for event in nemesis:

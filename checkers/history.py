@@ -27,9 +27,9 @@ __all__ = ["LONG", "PENDING", "READS", "History", "HistoryError", "Operation", "
 
 
 LONG: Final = 2_000
-"""From this many events on, columns are worth it: a shorter history is paired directly."""
+"""The number of events from which pairing in columns is faster."""
 LARGE_BYTES: Final = 1 << 22
-"""The size from which events are created on demand, and the garbage collector is kept away from them."""
+"""The file size from which events are decoded lazily and garbage collection is paused."""
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ class History:
     cut: bool = False
     """The last line was incomplete (the recorder was killed while writing) and was left out."""
     lines: Sequence[int] = ()
-    """If the file does not have one event on each line: by event index, the line (from 1) on which it is."""
+    """The line number of each event. Empty if event i is on line i + 1."""
     timed: bool = True
     """Whether the times were recorded; otherwise the clock advances a millisecond for each event."""
     remark: str = ""
@@ -65,14 +65,14 @@ class History:
         return replace(self, events=[by_index.get(event.index, event) for event in self.events]) if by_index else self
 
     def line_of(self, index: int) -> int:
-        """The line of the file, from 1, on which an event is."""
+        """Returns an event's line number, counted from 1."""
         return self.lines[index] if self.lines else index + 1
 
     @cached_property
     def operations(self) -> Sequence[Operation]:
         """Client operations in order of invocation. Raises HistoryError if pairing fails."""
         if len(self.events) >= LONG:
-            from raftstorm.checkers.columns import Operations, Unpaired  # which take numpy
+            from raftstorm.checkers.columns import Operations, Unpaired  # imports numpy
 
             with contextlib.suppress(Unpaired):
                 return Operations.paired(self.events)
@@ -101,14 +101,14 @@ class History:
 
     @cached_property
     def read_modes(self) -> Collection[str]:
-        """The modes of the reads that name one."""
+        """The read modes that occur in the history."""
         if (lines := as_lines(self.events)) is not None:
             return {mode for mode in lines.columns.reads.all() if isinstance(mode, str)}
         return {event.read for event in self.events if event.read is not None}
 
 
 def as_lines(events: Sequence[Event]) -> Lines | None:
-    """The same events, if they belong to a large file."""
+    """Returns the events if they are stored in columns, otherwise None."""
     if isinstance(events, list | tuple):
         return None
     from raftstorm.checkers.lines import Lines
@@ -122,7 +122,7 @@ _encoder = msgspec.json.Encoder()
 
 
 def encode(event: Event) -> bytes:
-    """One line of history.jsonl, with its newline."""
+    """Encodes one line of history.jsonl, including its newline."""
     return _encoder.encode(event) + b"\n"
 
 
@@ -140,7 +140,7 @@ def decode(data: bytes) -> History:
 
 
 def _fast(data: bytes, end: int) -> Sequence[Event] | None:
-    """None for anything odd: this way skips empty lines, and does not say where it failed."""
+    """Decodes in bulk. Returns None for blank or invalid lines, whose numbers this path cannot report."""
     try:
         if end >= LARGE_BYTES:
             from raftstorm.checkers.lines import Lines
@@ -155,13 +155,13 @@ def _fast(data: bytes, end: int) -> Sequence[Event] | None:
 
 
 def complete_lines(data: bytes) -> tuple[int, bool]:
-    """The end of the last complete line, without its newline, and whether part of another one follows."""
+    """Returns the end of the last complete line, and whether a truncated one follows."""
     end = _stripped(data, len(data))
     last = data.rfind(b"\n", 0, end) + 1
     if end == last or b"\n" in data[end:]:
         return end, False
     try:
-        msgspec.json.decode(data[last:end])  # No beginning of an object is one.
+        msgspec.json.decode(data[last:end])  # a truncated object never parses
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return _stripped(data, last), True
     return end, False
@@ -175,9 +175,10 @@ def _stripped(data: bytes, end: int) -> int:
 
 @contextlib.contextmanager
 def paused_gc() -> Iterator[None]:
-    """While millions of permanent objects are created, looking for garbage among them takes half of the time.
-    Afterwards the new objects count as old, so that later collections skip them too. So does any garbage of that
-    moment, which is why this is not for small histories, of which there may be very many."""
+    """Pauses garbage collection, which would take half the time while millions of objects are created.
+
+    Afterwards all objects move to the oldest generation, including any garbage, so do not use this for small histories.
+    """
     was_on = gc.isenabled()
     gc.disable()
     try:
@@ -191,7 +192,7 @@ def paused_gc() -> Iterator[None]:
 
 
 def _line_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
-    """The events, and their lines if some are empty. A number may be written as other tools write it: 1000000.0."""
+    """Returns the events, and their line numbers if some lines are blank. Accepts integers written as 1000000.0."""
     events: list[Event] = []
     lines: list[int] = []
     for number, line in enumerate(io.BytesIO(data), start=1):
@@ -199,7 +200,7 @@ def _line_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
             continue
         event = _event(number, line)
         if event.index != len(events):
-            raise HistoryError(number, f"index {event.index} where {len(events)} belongs")
+            raise HistoryError(number, f"index {event.index} should be {len(events)}")
         events.append(event)
         lines.append(number)
     return events, lines if lines and lines[-1] != len(lines) else ()
@@ -217,8 +218,7 @@ def _event(number: int, line: bytes) -> Event:
 
 
 def reject_null_padding(events: Sequence[Event], lines: Sequence[int]) -> None:
-    """Tables have every member in every row, with null for missing ones. In a compare-and-set that would mean that it
-    saw null instead of what it expected. Only in such a file do invocations have `actual`."""
+    """Rejects a file that pads `actual` with null, as data frames do: every cas would seem to have seen null."""
     if all(event.actual is msgspec.UNSET or event.type is EventType.OK for event in islice(events, 100)):
         return
     for event in events:
@@ -228,7 +228,7 @@ def reject_null_padding(events: Sequence[Event], lines: Sequence[int]) -> None:
 
 
 def pair(events: Iterable[Event]) -> Iterator[Operation]:
-    """Invocations with their completions, ordered by invocation. Nemesis events are left out."""
+    """Pairs invocations with completions, in order of invocation. Skips nemesis events."""
     completions: list[Event | None] = []
     invokes: list[Event] = []
     open_at: dict[int, int] = {}
@@ -247,7 +247,7 @@ def pair(events: Iterable[Event]) -> Iterator[Operation]:
         else:
             at = open_at.pop(process, None)
             if at is None:
-                raise HistoryError(event.index + 1, f"process {process} completes what it never invoked")
+                raise HistoryError(event.index + 1, f"process {process} completes an operation that it never invoked")
             _check_pair(invokes[at], event)
             completions[at] = event
     return map(operation, invokes, completions)

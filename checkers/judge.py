@@ -1,4 +1,4 @@
-"""Judging: every checker's answer about one recording, whatever happens inside a checker."""
+"""Runs checkers and turns their exceptions into unknown verdicts."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ def judge_one(
     *,
     let_through: tuple[type[Exception], ...] = (),
 ) -> Result:
-    """One result, never an exception (except those in `let_through`): a checker that raises or runs out of time is
-    unknown, with the reason.
+    """Runs one checker. If it raises anything other than `let_through`, the verdict is unknown, with the reason.
 
-    `clock` returns seconds; `Result.seconds` is measured with it."""
+    `clock` returns seconds and is used for `Result.seconds`.
+    """
     began = clock()
     try:
         result = checker.check(recording, budget)
@@ -46,6 +46,5 @@ def _unknown(checker: Checker, reason: str) -> Result:
 def judge(
     checkers: Sequence[Checker], recording: Recording, budget: Callable[[], Budget], clock: Callable[[], float]
 ) -> list[Result]:
-    """The results of all, in the order of the checkers. Each gets a fresh budget, so that a slow one does not use up
-    the time of the others."""
+    """Runs the checkers in order. Each gets a fresh budget, so a slow one cannot starve the others."""
     return [judge_one(checker, recording, budget(), clock) for checker in checkers]

@@ -72,7 +72,10 @@ def is_from_null(value: Any) -> bool:
 
 def _scalars(values: Iterable[Any]) -> Column:
     null, other = NULL, OTHER
-    return _column([null if v is None else v if type(v) is int and 0 <= v < 2**62 else other for v in values])
+    # The first comparison is on the interpreter's fast path for small integers.
+    return _column(
+        [null if v is None else v if type(v) is int and (0 <= v < 2**29 or 0 <= v < 2**62) else other for v in values]
+    )
 
 
 class Values:
@@ -135,9 +138,9 @@ class EventColumns:
     `type` holds INVOKE, OK, FAIL or INFO. `process`, `f`, `key` and `read` hold numbers from the matching interner."""
 
     def __init__(self, length: int) -> None:
-        self.index, self.time, self.type, self.process, self.f, self.key, self.read = (
-            np.empty(length, np.int64) for _ in range(7)
-        )
+        self.index, self.time, self.key = (np.empty(length, np.int64) for _ in range(3))
+        self.process, self.f, self.read = (np.empty(length, np.int32) for _ in range(3))
+        self.type = np.empty(length, np.int8)
         self.processes, self.fs, self.keys, self.reads = Names(), Names(), Names(), Names(None)
         self.values, self.actuals = Values(length), Values(length)
 
@@ -152,14 +155,16 @@ class EventColumns:
         rows = slice(start, start + len(events))
         self.index[rows] = _column([event.index for event in events])
         self.time[rows] = _column([event.time for event in events])
-        self.type[rows] = codes([event.type for event in events], len(events))
         self.process[rows] = self.processes.numbers([event.process for event in events])
-        self.f[rows] = self.fs.numbers([event.f for event in events])
         self.key[rows] = self.keys.numbers([event.key for event in events])
-        self.read[rows] = self.reads.numbers([event.read for event in events])
         self.values.put(np.arange(rows.start, rows.stop), [event.value for event in events])
-        unset = msgspec.UNSET
-        present = np.flatnonzero(np.frombuffer(bytes([event.actual is not unset for event in events]), np.bool_))
+        # These four fields have few combinations, so one pass over the events serves them all.
+        kinds, unset = defaultdict[Any, int](count().__next__), msgspec.UNSET
+        kind = _column([kinds[event.type, event.f, event.read, event.actual is not unset] for event in events])
+        types, fs, reads, has_actual = ([each[field] for each in kinds] for field in range(4))
+        self.type[rows] = codes(types, len(types))[kind]
+        self.f[rows], self.read[rows] = self.fs.numbers(fs)[kind], self.reads.numbers(reads)[kind]
+        present = np.flatnonzero(np.array(has_actual)[kind])
         self.actuals.put(present + start, [events[at].actual for at in present.tolist()])
 
 

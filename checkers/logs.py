@@ -1,9 +1,7 @@
-"""Node logs: a server that stopped because of its own mistake, or wrote a traceback, is a finding, whatever clients
-saw.
+"""Scans server logs for crashes and tracebacks, which are findings whatever the clients saw.
 
-`PATTERNS` are the words in which programs report their own failure in different languages: Python, Go, Rust, the Java
-virtual machine, C and C++ with their sanitizers, Erlang, .NET, Node.js. A system with words of its own adds patterns;
-one that writes such words without a failure lists lines to ignore.
+`PATTERNS` covers Python, Go, Rust, the JVM, C and C++ with their sanitizers, Erlang, .NET and Node.js. A system can add
+patterns, and list harmless lines to ignore.
 """
 
 from __future__ import annotations
@@ -44,8 +42,9 @@ MOST_ANOMALIES: Final = 10
 
 @dataclass(frozen=True)
 class NodeLogs:
-    """`patterns`: what must not be in a log. `passed_over`: lines that contain one of these are not findings. Nor is a
-    server's refusal to start from a disk that the nemesis damaged."""
+    """Reports lines that match `patterns` but not `passed_over`. Refusing to start from a disk that the nemesis
+    corrupted is correct behavior and is not reported.
+    """
 
     patterns: Mapping[str, str] = field(default_factory=lambda: PATTERNS)
     passed_over: Sequence[str] = ()
@@ -53,12 +52,12 @@ class NodeLogs:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         if not recording.logs:
-            return Result(checker=self.name, verdict=Verdict.UNKNOWN, reason="there are no logs of the nodes")
+            return Result(checker=self.name, verdict=Verdict.UNKNOWN, reason="there are no node logs")
         refusals = refused_starts(recording.history.nemesis)
         anomalies = [
             anomaly
             for node in sorted(recording.logs)
-            for anomaly in self._found(node, recording.logs[node], refusals[node])
+            for anomaly in self._scan(node, recording.logs[node], refusals[node])
         ]
         return Result(
             checker=self.name,
@@ -67,17 +66,17 @@ class NodeLogs:
             operations=sum(log.count("\n") for log in recording.logs.values()),
             details={
                 "anomalies": len(anomalies),
-                "promise": "No server stops by a mistake of its own, or writes a traceback.",
+                "promise": "No server crashes or logs a traceback.",
             },
         )
 
-    def _found(self, node: str, log: str, refusals: Set[str]) -> Iterator[Anomaly]:
-        wanted = [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
+    def _scan(self, node: str, log: str, refusals: Set[str]) -> Iterator[Anomaly]:
+        patterns = [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
         any_of = re.compile("|".join(f"(?:{pattern})" for pattern in self.patterns.values()) or r"(?!)")
-        unwanted = [re.compile(pattern) for pattern in self.passed_over]
+        ignored = [re.compile(pattern) for pattern in self.passed_over]
         for number, line in enumerate(log.splitlines(), 1):
-            if any_of.search(line) and line.strip() not in refusals and not any(p.search(line) for p in unwanted):
-                name = next(name for name, pattern in wanted if pattern.search(line))
+            if any_of.search(line) and line.strip() not in refusals and not any(p.search(line) for p in ignored):
+                name = next(name for name, pattern in patterns if pattern.search(line))
                 yield Anomaly(
                     kind="node-failed",
                     text=f"{node}, line {number} of its log: {line[:300]}",
@@ -86,10 +85,10 @@ class NodeLogs:
 
 
 def refused_starts(nemesis: Iterable[Event]) -> dict[str, set[str]]:
-    """The lines with which servers refused to start, by node: evidence of faults that damaged their disks."""
-    said: dict[str, set[str]] = defaultdict(set)
+    """Returns, by node, the messages with which servers refused to start after a disk fault."""
+    refusals: dict[str, set[str]] = defaultdict(set)
     for event in nemesis:
-        for node, shown in (event.evidence or {}).items():
-            if isinstance(shown, dict) and "refuses" in shown:
-                said[node].add(shown["refuses"])
-    return said
+        for node, evidence in (event.evidence or {}).items():
+            if isinstance(evidence, dict) and "refuses" in evidence:
+                refusals[node].add(evidence["refuses"])
+    return refusals

@@ -15,7 +15,7 @@ PENDING: Final = 1 << 62
 
 
 READS: Final = ("read", "get")
-"""The f of operations whose value is their answer."""
+"""The operations whose value is their result, even if that is null."""
 
 
 class Operation(msgspec.Struct, frozen=True, gc=False):
@@ -29,8 +29,7 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
     f: str
     key: str | None
     value: Any
-    """What the operation was about, as far as is known: an ok operation's answer (docs/reference/history-format.md,
-    operations), or its input if the answer has no value; otherwise its input. A read that is not ok has None."""
+    """The result of a successful operation. Without one, this is the argument, which is None for a read."""
     outcome: EventType
     invoked: int
     returned: int
@@ -39,7 +38,7 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def matched(self) -> bool:
-        """cas that is ok: whether it matched."""
+        """True if a successful cas matched."""
         return self.completion is not None and self.completion.actual is msgspec.UNSET
 
 
@@ -50,8 +49,8 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
     if completion is None or completion.type is EventType.INFO:
         return Operation(process, f, key, invoke.value, EventType.INFO, began, PENDING, invoke, completion)
     outcome = completion.type
-    answered = outcome is EventType.OK and (f in READS or completion.value is not None)
-    value = completion.value if answered else invoke.value
+    has_result = outcome is EventType.OK and (f in READS or completion.value is not None)
+    value = completion.value if has_result else invoke.value
     return Operation(process, f, key, value, outcome, began, completion.index, invoke, completion)
 
 
@@ -71,16 +70,18 @@ def is_irregular(op: Operation) -> bool:
 
 
 class Table(Sequence[Operation]):
-    """Operations of a long history, with summaries that do not need them one by one. The only implementation is in
-    columns.py, which needs numpy; short histories do without it."""
+    """The operations of a large history, with summaries that avoid creating each one.
+
+    This interface lets small histories avoid importing numpy, which the implementation needs.
+    """
 
     @abstractmethod
     def by_key(self) -> Mapping[str | None, Sequence[Operation]]:
-        """Each key's operations, in the order of the keys' first operations."""
+        """Groups the operations by key, in order of first use."""
 
     @abstractmethod
     def functions(self) -> Collection[str]:
-        """Every f that there is."""
+        """Returns the distinct operation names."""
 
     @abstractmethod
     def irregular(self) -> Iterable[Operation]:
@@ -88,8 +89,8 @@ class Table(Sequence[Operation]):
 
     @abstractmethod
     def outcomes(self) -> Mapping[EventType, int]:
-        """How many of each."""
+        """Counts the operations by outcome."""
 
     @abstractmethod
     def durations_ns(self) -> Mapping[tuple[str, str | None], Any]:
-        """Of ok operations, by f and read mode: how long each took, in an array."""
+        """Returns the latencies of successful operations, as arrays by name and read mode."""

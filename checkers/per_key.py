@@ -1,4 +1,4 @@
-"""Objects that are judged key by key: each by itself, then all together.
+"""Splits a history by key, and combines the results of checking each key.
 
 Linearizability is compositional (Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects",
 1990, section 3.1): a history is linearizable exactly if each object's part of it is.
@@ -16,7 +16,7 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 
 class KeyAnswer(Protocol):
-    """The answer about one key. `verdict` is valid or invalid; running out of time raises OutOfTime."""
+    """The result for one key, either valid or invalid."""
 
     @property
     def verdict(self) -> Verdict: ...
@@ -26,33 +26,32 @@ class KeyAnswer(Protocol):
 
     @property
     def why(self) -> str:
-        """Why this algorithm decided."""
+        """The reason this algorithm was chosen."""
 
     @property
     def operations(self) -> int:
-        """How many operations mattered."""
+        """The number of operations checked."""
 
     @property
     def witness(self) -> Sequence[int] | None:
-        """valid: invocation indexes in an order that explains the history."""
+        """For a valid key, the invocation indexes in linearization order."""
 
     @property
     def anomalies(self) -> Sequence[Anomaly]: ...
 
 
 class Certified(Result, kw_only=True, dict=True):
-    """A result with its certificates, which tests check. An invalid key's certificate is the operations of its anomaly.
-    A valid key's is not a field, so it is neither stored with the verdict nor sent to other processes."""
+    """A result with a linearization for each valid key, which tests verify. These are neither stored nor pickled."""
 
     @property
     def witnesses(self) -> Mapping[str | None, Sequence[int]]:
-        """Valid key -> invocation indexes in an order that explains its operations."""
+        """Maps each valid key to its invocation indexes in linearization order."""
         found: Mapping[str | None, KeyAnswer] = self.__dict__.get("_valid", {})
-        return {key: witness for key, answer in found.items() if (witness := answer.witness) is not None}
+        return {key: witness for key, key_result in found.items() if (witness := key_result.witness) is not None}
 
 
 def by_key(operations: Sequence[Operation]) -> Mapping[str | None, Sequence[Operation]]:
-    """Each key's operations, in order of invocation."""
+    """Groups operations by key, keeping their order."""
     if isinstance(operations, Table):
         return operations.by_key()
     keys: dict[str | None, list[Operation]] = {}
@@ -61,22 +60,24 @@ def by_key(operations: Sequence[Operation]) -> Mapping[str | None, Sequence[Oper
     return keys
 
 
-def together(name: str, answers: Mapping[str | None, KeyAnswer | None]) -> Certified:
-    """The result of all keys. None: out of time."""
-    late = [key for key, answer in answers.items() if answer is None]
-    decided = {key: answer for key, answer in answers.items() if answer is not None}
-    verdicts = [answer.verdict for answer in decided.values()]
-    verdict = merge([*verdicts, *([Verdict.UNKNOWN] if late else [])])
+def together(name: str, key_results: Mapping[str | None, KeyAnswer | None]) -> Certified:
+    """Combines the results of all keys. None marks a key that timed out."""
+    timed_out = [key for key, key_result in key_results.items() if key_result is None]
+    decided = {key: key_result for key, key_result in key_results.items() if key_result is not None}
+    verdicts = [key_result.verdict for key_result in decided.values()]
+    verdict = merge([*verdicts, *([Verdict.UNKNOWN] if timed_out else [])])
     result = Certified(
         checker=name,
         verdict=verdict,
-        anomalies=[_with_key(anomaly, key) for key, answer in decided.items() for anomaly in answer.anomalies],
-        reason=_late(late, len(answers)) if verdict is Verdict.UNKNOWN else None,
+        anomalies=[_with_key(anomaly, key) for key, key_result in decided.items() for anomaly in key_result.anomalies],
+        reason=_timeout_reason(timed_out, len(key_results)) if verdict is Verdict.UNKNOWN else None,
         algorithm=_algorithms(decided) or None,
-        operations=sum(answer.operations for answer in decided.values()),
-        details={"keys": _rows(answers)},
+        operations=sum(key_result.operations for key_result in decided.values()),
+        details={"keys": _rows(key_results)},
     )
-    result.__dict__["_valid"] = {key: answer for key, answer in decided.items() if answer.verdict is Verdict.VALID}
+    result.__dict__["_valid"] = {
+        key: key_result for key, key_result in decided.items() if key_result.verdict is Verdict.VALID
+    }
     return result
 
 
@@ -85,33 +86,33 @@ def _with_key(anomaly: Anomaly, key: str | None) -> Anomaly:
     return anomaly
 
 
-def _late(late: Sequence[str | None], keys: int) -> str:
-    names = ", ".join(map(str, late[:5])) + (", ..." if len(late) > 5 else "")
-    return f"time ran out before {len(late)} of {keys} keys could be decided ({names})"
+def _timeout_reason(timed_out: Sequence[str | None], keys: int) -> str:
+    names = ", ".join(map(str, timed_out[:5])) + (", ..." if len(timed_out) > 5 else "")
+    return f"time ran out before {len(timed_out)} of {keys} keys could be decided ({names})"
 
 
 def _algorithms(decided: dict[str | None, KeyAnswer]) -> str:
-    """'<algorithm>: <keys> (<why>); ...'"""
-    count = Counter(answer.algorithm for answer in decided.values())
-    why = {answer.algorithm: answer.why for answer in reversed(decided.values())}
+    """Formats '<algorithm>: <keys> (<why>); ...'."""
+    count = Counter(key_result.algorithm for key_result in decided.values())
+    why = {key_result.algorithm: key_result.why for key_result in reversed(decided.values())}
     return "; ".join(f"{name}: {n} key{'s' * (n != 1)} ({why[name]})" for name, n in count.items())
 
 
-def _rows(answers: Mapping[str | None, KeyAnswer | None]) -> dict[str, dict[str, Any]]:
-    """By key. There may be millions, most of them valid and alike: those share one row."""
-    rows, alike = {}, {}
-    for key, answer in answers.items():
-        if answer is None or answer.verdict is not Verdict.VALID:
-            rows[str(key)] = _row(answer)
+def _rows(key_results: Mapping[str | None, KeyAnswer | None]) -> dict[str, dict[str, Any]]:
+    """Returns the details by key. There may be millions of valid keys, so equal rows are shared."""
+    rows, shared = {}, {}
+    for key, key_result in key_results.items():
+        if key_result is None or key_result.verdict is not Verdict.VALID:
+            rows[str(key)] = _row(key_result)
             continue
-        kind = answer.algorithm, answer.operations
-        if kind not in alike:
-            alike[kind] = _row(answer)
-        rows[str(key)] = alike[kind]
+        kind = key_result.algorithm, key_result.operations
+        if kind not in shared:
+            shared[kind] = _row(key_result)
+        rows[str(key)] = shared[kind]
     return rows
 
 
-def _row(answer: KeyAnswer | None) -> dict[str, Any]:
-    if answer is None:
+def _row(key_result: KeyAnswer | None) -> dict[str, Any]:
+    if key_result is None:
         return {"verdict": Verdict.UNKNOWN.value}
-    return {"verdict": answer.verdict.value, "operations": answer.operations, "algorithm": answer.algorithm}
+    return {"verdict": key_result.verdict.value, "operations": key_result.operations, "algorithm": key_result.algorithm}

@@ -1,9 +1,7 @@
-"""Reads in several modes: each is judged by its own promise, even if one model judges the whole history.
+"""Separates weak reads from a history, so that each read mode is checked against its own guarantee.
 
-A model of a register is linearizable, and so is every read that names no mode, or one that promises as much. Reads in a
-weaker mode may return old values: judged by the model they would look wrong although nothing is. So they are separated,
-and graded (checkers/consistency) together with the writes of their keys. Only registers have such grades: weaker reads
-of any other object are refused, since nobody could say what they may return.
+Models require linearizability, which sequential and stale reads do not offer. Those are graded by checkers/consistency,
+together with the writes to their keys. Only registers have such grades, so weak reads of other objects are rejected.
 """
 
 from __future__ import annotations
@@ -22,59 +20,54 @@ PROMISED: Final[Promises] = {
     "sequential": (Level.SEQUENTIAL, Level.EVENTUAL),
     "stale": (Level.MONOTONIC_WRITES, Level.WRITES_FOLLOW_READS, Level.EVENTUAL),
 }
-"""Read mode -> the levels that it promises."""
+"""The consistency levels that each read mode guarantees."""
 GRADED_MODELS: Final = ("register", "cas-register")
 
 
 @dataclass(frozen=True)
 class Parted:
-    """A history, divided by the promises of its reads."""
-
     strong: History
-    """Everything except the weaker reads: what a model judges."""
+    """Everything except the weak reads. The model checks this part."""
     weaker: History | None
-    """The weaker reads, with all operations on their keys except other reads. None: there are none."""
+    """The weak reads and the writes to their keys, or None if there are no weak reads."""
 
 
 def parted(history: History, model: str) -> Parted:
     """Raises HistoryError for an unknown mode, and for weaker reads of an object without grades."""
     for mode in history.read_modes:
         if mode not in PROMISED:
-            line = _first(history, {mode})
-            raise HistoryError(
-                line, f"a read asked for as {mode!r}, where there are {', '.join(filter(None, PROMISED))}"
-            )
+            line = _first_line(history, {mode})
+            raise HistoryError(line, f"unknown read mode {mode!r}: choose from {', '.join(filter(None, PROMISED))}")
     weaker = {mode for mode in history.read_modes if Level.LINEARIZABLE not in PROMISED[mode]}
     if not weaker:
         return Parted(history, None)
     if model not in GRADED_MODELS:
         raise HistoryError(
-            _first(history, weaker),
-            f"a {'/'.join(sorted(weaker))} read promises less than a {model} is judged by; only those of "
-            f"{' and '.join(GRADED_MODELS)} can be judged by what they promise",
+            _first_line(history, weaker),
+            f"the {model} model cannot check {'/'.join(sorted(weaker))} reads; only {' and '.join(GRADED_MODELS)} can",
         )
-    return _parted(history, weaker)
+    return _split(history, weaker)
 
 
-def _parted(history: History, weaker: Collection[str]) -> Parted:
-    """By operation: not every recorder repeats the mode when a read is answered."""
+def _split(history: History, weaker: Collection[str]) -> Parted:
+    """Splits by operation, because some recorders put the mode only on the invocation."""
     reads = [operation for operation in history.operations if operation.invoke.read in weaker]
     keys = {read.key for read in reads}
     weak = {read.invoked for read in reads} | {read.completion.index for read in reads if read.completion is not None}
 
-    def beside(event: Event) -> bool:
+    def in_weak_part(event: Event) -> bool:
         return event.index in weak or (event.f not in READS and (event.key in keys or event.process == NEMESIS))
 
     return Parted(
         replace(history, events=[event for event in history.events if event.index not in weak]),
-        replace(history, events=[event for event in history.events if beside(event)]),
+        replace(history, events=[event for event in history.events if in_weak_part(event)]),
     )
 
 
 def weaker_reads(initial: Any) -> ReadConsistency:
-    """The checker for `Parted.weaker`, for registers that hold this value at first."""
+    """Creates the checker for weak reads of registers with this initial value."""
     return ReadConsistency(PROMISED, initial)
 
 
-def _first(history: History, modes: Collection[str | None]) -> int:
+def _first_line(history: History, modes: Collection[str | None]) -> int:
     return next(history.line_of(event.index) for event in history.events if event.read in modes)

@@ -23,7 +23,7 @@ _OUTCOME = attrgetter("outcome")
 
 @dataclass(frozen=True)
 class Statistics:
-    """`minimum`: for each f, how many ok operations the run needs to prove anything."""
+    """Requires at least `minimum[f]` successful operations of each name."""
 
     minimum: Mapping[str, int] = field(default_factory=dict)
     name: str = "statistics"
@@ -31,23 +31,22 @@ class Statistics:
     def check(self, recording: Recording, budget: Budget) -> Result:
         operations = recording.history.operations
         counts = count(operations)
-        few = [
+        shortfalls = [
             f"{counts.get(f, {}).get('ok', 0)} {f} operations succeeded where at least {least} are needed"
             for f, least in self.minimum.items()
             if counts.get(f, {}).get("ok", 0) < least
         ]
         return Result(
             checker=self.name,
-            verdict=Verdict.UNKNOWN if few else Verdict.VALID,
-            reason="; ".join(few) or None,
+            verdict=Verdict.UNKNOWN if shortfalls else Verdict.VALID,
+            reason="; ".join(shortfalls) or None,
             operations=len(operations),
             details={"by_f": counts, "errors": errors(operations)},
         )
 
 
 def unless_nothing_succeeded(result: Result, history: History) -> Result:
-    """The same result, but unknown instead of valid if operations were tried and none is known to have succeeded. That
-    is then the reason, whatever else was missing."""
+    """Makes the result unknown if operations were attempted, none succeeded, and no anomaly was found."""
     if result.verdict is not Verdict.INVALID and history.operations and not counts(history)["ok"]:
         result.verdict = Verdict.UNKNOWN
         result.reason = "no operation is known to have succeeded, so there is nothing to check"
@@ -55,20 +54,20 @@ def unless_nothing_succeeded(result: Result, history: History) -> Result:
 
 
 def counts(history: History) -> dict[str, int]:
-    """Operations by outcome; those that never ended are unknown."""
+    """Counts operations by outcome. Those that never completed count as info."""
     operations = history.operations
     by_outcome = operations.outcomes() if isinstance(operations, Table) else Counter(map(_OUTCOME, operations))
     return {"total": len(operations), **{outcome.value: by_outcome[outcome] for outcome in COMPLETIONS}}
 
 
 def count(operations: Iterable[Operation]) -> dict[str, dict[str, int]]:
-    """f -> outcome -> how many."""
+    """Counts operations by name and outcome."""
     tally = Counter((operation.f, operation.outcome) for operation in operations)
     return {f: {outcome.value: tally[f, outcome] for outcome in COMPLETIONS} for f in sorted({f for f, _ in tally})}
 
 
 def errors(operations: Iterable[Operation], most: int = 20) -> dict[str, int]:
-    """The most frequent reasons of fail and info, without their details."""
+    """Counts the most frequent error codes."""
     reasons = Counter(_reason(operation) for operation in operations if operation.outcome is not EventType.OK)
     return dict(reasons.most_common(most))
 
@@ -81,30 +80,30 @@ def _reason(operation: Operation) -> str:
 
 
 def quantiles(values_ns: Any) -> dict[str, Any]:
-    """Count, and p50, p95, p99 and maximum in milliseconds (nearest rank), of a list or an array."""
+    """Returns the count, and p50, p95, p99 and the maximum in milliseconds (nearest rank)."""
     ordered = values_ns.copy()
     ordered.sort()
 
-    def at(place: int) -> float:
-        return round(int(ordered[min(len(ordered) - 1, place)]) / 1e6, 3)
+    def at(rank: int) -> float:
+        return round(int(ordered[min(len(ordered) - 1, rank)]) / 1e6, 3)
 
     ranks = {"p50_ms": 0.50, "p95_ms": 0.95, "p99_ms": 0.99, "max_ms": 1.0}
     return {"count": len(ordered), **{name: at(int(share * len(ordered))) for name, share in ranks.items()}}
 
 
 def latencies(operations: Iterable[Operation]) -> list[dict[str, Any]]:
-    """For ok operations, by f and read mode: count and quantiles in milliseconds."""
-    taken = operations.durations_ns() if isinstance(operations, Table) else _durations_ns(operations)
+    """Returns the latency quantiles of successful operations, by name and read mode."""
+    durations = operations.durations_ns() if isinstance(operations, Table) else _durations_ns(operations)
     return [
         {"f": f, "read": read, **quantiles(values)}
-        for (f, read), values in sorted(taken.items(), key=lambda item: (item[0][0], item[0][1] or ""))
+        for (f, read), values in sorted(durations.items(), key=lambda item: (item[0][0], item[0][1] or ""))
     ]
 
 
 def _durations_ns(operations: Iterable[Operation]) -> Mapping[tuple[str, str | None], list[int]]:
-    taken: dict[tuple[str, str | None], list[int]] = {}
+    durations: dict[tuple[str, str | None], list[int]] = {}
     for operation in operations:
         if operation.outcome is EventType.OK and operation.completion is not None:
             key = (operation.f, operation.invoke.read)
-            taken.setdefault(key, []).append(operation.completion.time - operation.invoke.time)
-    return taken
+            durations.setdefault(key, []).append(operation.completion.time - operation.invoke.time)
+    return durations

@@ -1,4 +1,4 @@
-"""Bytes as text, in the encodings in which people and their programs save files."""
+"""Decodes text files in UTF-8, or in UTF-16 or UTF-32 with a byte order mark."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _MARKS: Final = (
 
 
 class NotText(ValueError):
-    """`line` counts from 1; `why` is the end of a sentence."""
+    """The bytes cannot be decoded. `line` counts from 1."""
 
     def __init__(self, line: int, why: str) -> None:
         super().__init__(f"line {line}: {why}")
@@ -25,8 +25,7 @@ class NotText(ValueError):
 
 
 def text_of(data: bytes) -> str:
-    """UTF-8, or the encoding of a byte order mark. Other encodings cannot be recognized, and are not guessed. Raises
-    NotText."""
+    """Decodes by the byte order mark, or as UTF-8. Raises NotText rather than guessing another encoding."""
     mark, encoding = next((each for each in _MARKS if data.startswith(each[0])), (b"", "utf-8"))
     try:
         text = data[len(mark) :].decode(encoding)
@@ -34,5 +33,5 @@ def text_of(data: bytes) -> str:
         before = error.object[: error.start].decode(encoding, "replace")
         raise NotText(before.count("\n") + 1, f"it is not {encoding.upper()}: save it as UTF-8") from None
     if (at := text.find("\0")) >= 0:
-        raise NotText(text.count("\n", 0, at) + 1, "a NUL byte, so this is no text")
+        raise NotText(text.count("\n", 0, at) + 1, "a NUL byte, so this is not a text file")
     return text

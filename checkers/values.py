@@ -1,5 +1,6 @@
-"""No invented values: the least that any read promises. A read returns the initial value, or the value of some write
-(or compare-and-set) that was invoked before the read completed, and that did not certainly fail.
+"""Checks the weakest guarantee of a read: it returns the initial value or one that was written.
+
+The write or compare-and-set must have been invoked before the read completed, and must not have failed.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class NoInventedValues:
         anomalies = [
             _invented(read)
             for read in reads
-            if read.value is not None and written.get(_place(read.key, read.value), PENDING) > read.returned
+            if read.value is not None and written.get(_slot(read.key, read.value), PENDING) > read.returned
         ]
         return Result(
             checker=self.name,
@@ -36,7 +37,7 @@ class NoInventedValues:
         )
 
 
-def _place(key: str | None, value: Any) -> tuple[str | None, Hashable]:
+def _slot(key: str | None, value: Any) -> tuple[str | None, Hashable]:
     return key, canonical(value)
 
 
@@ -49,7 +50,7 @@ def _first_writes(operations: Iterable[Operation]) -> dict[object, int]:
         if op.f == "cas" and op.outcome is EventType.OK and not op.matched:
             continue
         value = op.value if op.f == "write" else op.value[1]
-        first.setdefault(_place(op.key, value), op.invoked)
+        first.setdefault(_slot(op.key, value), op.invoked)
     return first
 
 

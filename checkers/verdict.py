@@ -1,4 +1,4 @@
-"""Verdicts: the answers of checkers.
+"""Verdicts, anomalies and checker results.
 
 There are three values, everywhere. A checker that raises or runs out of time is unknown, with the reason; a time-out is
 never a pass. Combined, invalid beats unknown beats valid.
@@ -23,12 +23,12 @@ class Verdict(StrEnum):
 
 
 class Anomaly(msgspec.Struct, kw_only=True):
-    """Why a history is invalid: operations that contradict each other, each of them needed."""
+    """A counterexample: a minimal set of operations that contradict each other."""
 
     kind: str
     """Kebab-case: stale-read, lost-write, two-leaders, ..."""
     text: str
-    """The contradiction in words, with processes, values and times in seconds."""
+    """A description with processes, values and times in seconds."""
     operations: list[int] = []
     """The event indexes of the invocations that take part."""
     key: str | None = None
@@ -36,17 +36,17 @@ class Anomaly(msgspec.Struct, kw_only=True):
 
 
 class Result(msgspec.Struct, kw_only=True):
-    """One checker's answer."""
+    """The outcome of one checker."""
 
     checker: str
     verdict: Verdict
     anomalies: list[Anomaly] = []
     reason: str | None = None
-    """For unknown: why. For valid: None."""
+    """The reason for an unknown verdict."""
     algorithm: str | None = None
     """Which algorithm decided, where there is a choice."""
     operations: int = 0
-    """How many operations it judged."""
+    """The number of operations checked."""
     details: dict[str, Any] = {}
     """Numbers for tables and plots, JSON values only."""
     seconds: float = 0.0

@@ -1,4 +1,4 @@
-"""A decoder's error about a value of the wrong type, in plain words."""
+"""Rephrases msgspec's validation errors for users."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ _WORDS: Final = {
     "array": "a list",
     "object": "a table",
 }
-"""msgspec's names for types, and everyday ones."""
+"""Everyday equivalents of msgspec's type names."""
 
 
 def plainly(error: Exception) -> str:
-    """`Expected \\`int | null\\`, got \\`str\\` - at \\`$.nodes\\`` in plain words, without a full stop."""
+    """Returns a readable form of a validation error, without a final period."""
     if missing := re.fullmatch(r"Object missing required field `(.+)`", str(error)):
         return f"it has no {missing[1]!r}"
-    if odd := re.fullmatch(r"Invalid enum value (.+) - at `\$\.(.+?)`", str(error)):
-        return f"{odd[2]!r} cannot be {odd[1]}"
+    if invalid := re.fullmatch(r"Invalid enum value (.+) - at `\$\.(.+?)`", str(error)):
+        return f"{invalid[2]!r} cannot be {invalid[1]}"
     wrong = re.fullmatch(r"Expected `(.+?)`, got `(.+?)` - at `\$\.(.+?)`", str(error))
     if wrong is None:
         return str(error)

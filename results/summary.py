@@ -41,7 +41,7 @@ def summary(verdict: Mapping[str, Any], report: Path | None = None, *, width: in
         _latencies(mappings(verdict.get("latencies"))),
         CUT if verdict.get("history_cut") else "",
         UNTIMED if verdict.get("timed") is False else "",
-        plain(verdict.get("remark") or "", 200),
+        plain(verdict.get("remark") or "", 1200),
         f"Report: {report}" if report is not None and not verdict.get("not_kept") else "",
         _replay(verdict) if report is not None else "",
         f"This verdict is not kept: {plain(verdict['not_kept'])}" if verdict.get("not_kept") else "",

@@ -40,7 +40,21 @@ def read_csv(data: bytes, **options: Unpack[ReadOptions]) -> History:
     text = decoded(data)
     if (header := find_header(text)) is None:
         raise HistoryError(1, "expected a header row such as process,f,key,value,start,end")
-    return history_from_rows([*_rows(text, *header, options.get("verbatim", False))], **options)
+    rows = [*_rows(text, *header, options.get("verbatim", False))]
+    if rows and header[1] == ";":
+        _reject_grouped_digits(rows)
+    return history_from_rows(rows, **options)
+
+
+def _reject_grouped_digits(rows: list[Row]) -> None:
+    """In locales that separate cells with semicolons, 1.200 may mean 1200. Rejects that if it changes the order."""
+    names = [name for role, name in roles_of(rows[0][1]).items() if role in ("start", "end")]
+    times = [(cells[name], line) for line, cells in rows for name in names if cells[name] is not None]
+    if all(re.fullmatch(r"[0-9]{1,3}|[1-9][0-9]{0,2}\.[0-9]{3}", time) for time, _ in times):
+        largest = max((int(time) for time, _ in times if "." not in time), default=0)
+        for time, line in times:
+            if "." in time and float(time) <= largest:
+                raise HistoryError(line, f"{time} may contain a thousands separator: give all times the same decimals")
 
 
 def _rows(text: str, skipped: int, delimiter: str, verbatim: bool) -> Iterator[Row]:
@@ -80,8 +94,6 @@ def _parse_row(
             row[name] = cell.replace(",", ".") if delimiter == ";" and _DECIMAL_COMMA.fullmatch(cell) else cell
         elif role == "key":
             row[name] = cell
-        elif role == "process" and isinstance(row[name], float) and row[name].is_integer():
-            row[name] = int(row[name])
         elif strings and role in ("value", "input", "output") and not isinstance(row[name], bool | list):
             row[name] = row[name] if cell.startswith('"') else cells[name]  # appending 1 and 2 gives "12"
     return row

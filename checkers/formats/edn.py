@@ -1,27 +1,27 @@
-"""A reader for EDN (github.com/edn-format/edn), the part of it that data is written in.
+"""A parser for EDN (github.com/edn-format/edn) that reports line numbers.
 
-Histories of the Clojure world are EDN. Of the packages for it on PyPI none fits: edn_format is kept up, but takes
-2 s for a megabyte, says neither on which line an element begins nor the right line of an error, and brings a
-parser generator and time zones along; the others are unmaintained or read another dialect. What is needed is small:
+No package on PyPI fits: edn_format is maintained, but takes
+2 s for a megabyte, reports no lines for elements and wrong ones for errors, and depends on a
+parser generator and time zone data; the others are unmaintained or read another dialect. Histories need only:
 nil, booleans, numbers, strings, characters, keywords, symbols, lists, vectors, maps, sets, comments, `#_` and tags.
 
 | EDN | here |
 |---|---|
 | nil, true, false | None, True, False |
 | integers (also 7N, 0x1f), floats (also 1.5M) | int, float |
-| ratios (5/4), ##Inf, ##-Inf, ##NaN | Symbol("5/4"), Symbol("Infinity"), ...: no number of JSON's is the same |
+| ratios (5/4), ##Inf, ##-Inf, ##NaN | Symbol("5/4"), Symbol("Infinity"), ...: JSON has no such numbers |
 | string, \\\\c | str |
 | :name, name | Keyword("name"), Symbol("name"): both are str |
 | (...), [...] | tuple, list |
 | {...} | dict (vectors in keys become tuples, maps HashedMap) |
-| #{...} | frozenset (the same in it); tuple, where Python takes two elements for one, as 1 and true |
-| #tag value | the value alone; but of a tag that ends in "tuple" KeyAndValue |
+| #{...} | frozenset (likewise); a tuple if Python considers two elements equal, such as 1 and true |
+| #tag value | the value alone; KeyAndValue if the tag ends in "tuple" |
 | #:name{:a 1} | {:name/a 1} |
-| #<...>, #"...", #'name | Symbol: what Clojure prints for objects, patterns and vars, and nobody reads back |
+| #<...>, #"...", #'name | Symbol: what Clojure prints for objects, patterns and vars |
 
-It is fast because what there is much of costs little: a map or vector of nothing but atoms is one token, which is split
-at its spaces, and an atom that came before is looked up instead of being read again. Time and memory are in proportion
-to the text, whatever the text.
+For speed, a map or vector that contains only atoms is one token, which is split
+at its spaces, and parsed atoms are cached. Time and memory are always proportional
+to the input.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ class KeyAndValue(list[Any]):
 
 
 class HashedMap(frozenset[tuple[Any, Any]]):
-    """A map in a set, or as a map's key: its pairs."""
+    """A hashable map, for use as a set element or map key."""
 
     __slots__ = ()
 
 
-# (?>...)* instead of ...*+ for what is between < and >: Python 3.11.2, which is Debian 12's, goes on in the wrong place
+# (?>...)* instead of ...*+ for what is between < and >: Python 3.11.2, which is Debian 12's, resumes at a wrong offset
 # after a branch that fails half-way.
 _TOKEN: Final = re.compile(
     r"""[{\[][^\n;"()\[\]{}\\\#]*+[}\]]               # a map or vector of atoms, on one line
@@ -71,7 +71,7 @@ _TOKEN: Final = re.compile(
       | \#(?:[{_]|(?:[A-Za-z'\#]|::?)[^\s,;"()\[\]{}\\]*+)
       | \#(?:"(?:[^"\\]++|\\.)*+"|<(?>(?:[^<>]++|(?<=-)>|<[^<>]*+>)*)>)
       | \\(?:newline|return|space|tab|formfeed|backspace|u[0-9a-fA-F]{4}|\S)
-      | [^\s,].{0,19}                              # what is no EDN, and a little of what follows
+      | [^\s,].{0,19}                              # an invalid token, with some context
     """,
     re.VERBOSE | re.DOTALL,
 )
@@ -101,13 +101,12 @@ MOST_NESTED: Final = 100
 MOST_DIGITS: Final = 300
 """Python converts long numbers in quadratic time, and refuses very long ones."""
 MOST_VALUES: Final = 1 << 21
-"""In one event; a line end counts too."""
+"""The maximum number of tokens in one event, including line ends."""
 MOST_ATOMS: Final = 100_000
-"""The size of the cache."""
 
 
 class _Atoms(dict[str, Any]):
-    """Atom -> its value. `line` is the reader's current line, for errors."""
+    """A cache of parsed atoms. `line` is the current line, for error messages."""
 
     line = 1
 
@@ -121,7 +120,7 @@ class _Atoms(dict[str, Any]):
 
 def _atom(token: str, line: int) -> Any:
     if len(token) < 20 and token.isdecimal() and token.isascii() and token[0] != "0":
-        return int(token)  # most of what is new in a history
+        return int(token)  # most cache misses are integers
     if token in _NAMED:
         return _NAMED[token]
     if token[0] == ":" and len(token) > 1:
@@ -151,7 +150,7 @@ def _short(token: str) -> str:
 
 
 def read_all(text: str) -> Iterator[tuple[int, Any]]:
-    """Each top-level element with the line on which it begins. Raises HistoryError."""
+    """Yields each top-level element with the line on which it starts. Raises HistoryError."""
     return _Reader(text).elements(closing="")
 
 
@@ -176,7 +175,7 @@ class _Reader:
         self._atoms = _Atoms()
 
     def elements(self, *, closing: str) -> Iterator[tuple[int, Any]]:
-        """The elements from here to the closing bracket, or to the end of the text, each with its line."""
+        """Yields the elements up to the closing bracket or the end of the text, each with its line."""
         for token in self._all:
             if token == closing:
                 return
@@ -187,41 +186,40 @@ class _Reader:
             if value is not _NOTHING:
                 yield line, value
         if closing:
-            raise self._ended(closing)
+            raise self._end_error(closing)
 
     def _until(self, closing: str, depth: int) -> list[Any]:
-        """The elements of a collection whose opening bracket was read."""
+        """Parses the rest of a collection after its opening bracket."""
         if depth > MOST_NESTED:
             raise HistoryError(self._line, f"brackets are nested more than {MOST_NESTED} deep")
-        found: list[Any] = []
+        items: list[Any] = []
         atoms = self._atoms
         for token in self._tokens:
             if token in atoms:
-                found.append(atoms[token])
+                items.append(atoms[token])
             elif token == closing:
-                return found
+                return items
             elif (value := self._value(token, closing, depth + 1)) is not _NOTHING:
-                found.append(value)
-        raise self._ended(closing)
+                items.append(value)
+        raise self._end_error(closing)
 
     def _one(self, depth: int) -> Any:
-        """The element that must follow."""
+        """Parses the element that must follow a tag."""
         if depth > MOST_NESTED:
             raise HistoryError(self._line, f"brackets are nested more than {MOST_NESTED} deep")
         for token in self._tokens:
             value = self._value(token, "", depth + 1)
             if value is not _NOTHING:
                 return value
-        raise self._ended("an element")
+        raise self._end_error("an element")
 
-    def _ended(self, lacking: str) -> HistoryError:
+    def _end_error(self, expected: str) -> HistoryError:
         if next(self._all, None) is not None:
             return HistoryError(self._line, f"more than {MOST_VALUES:,} values in one event")
-        return HistoryError(self._line, f"expected {lacking} before the end of the input")
+        return HistoryError(self._line, f"expected {expected} before the end of the input")
 
     def _value(self, token: str, closing: str, depth: int) -> Any:
-        """The element that begins with this token, read to its end; _NOTHING for line ends, comments and what `#_`
-        leaves out."""
+        """Parses the element that starts with this token. Returns _NOTHING for line ends, comments and `#_`."""
         match token[0]:
             case "\n":
                 self._line += 1
@@ -236,27 +234,27 @@ class _Reader:
             case '"':
                 return self._string(token)
             case "#":
-                return self._dispatched(token, depth)
+                return self._dispatch(token, depth)
             case "\\":
                 return self._character(token[1:])
             case ";":
                 return _NOTHING
             case ")" | "]" | "}":
-                raise HistoryError(self._line, f"{token} where {closing or 'an element'} belongs")
+                raise HistoryError(self._line, f"expected {closing or 'an element'}, found {token}")
             case _:
                 self._atoms.line = self._line
                 return self._atoms[token]
 
     def _flat(self, token: str, closing: str) -> list[Any]:
-        """The elements of a map or vector of atoms."""
+        """Parses a map or vector that contains only atoms."""
         if token[-1] != closing:
-            raise HistoryError(self._line, f"{token[-1]} where {closing} belongs")
+            raise HistoryError(self._line, f"expected {closing}, found {token[-1]}")
         if len(token) > MOST_EVENT_BYTES:
             raise HistoryError(self._line, f"the event exceeds {MOST_EVENT_BYTES >> 20} MB")
         self._atoms.line = self._line
         return [*map(self._atoms.__getitem__, token[1:-1].replace(",", " ").split())]
 
-    def _dispatched(self, token: str, depth: int) -> Any:
+    def _dispatch(self, token: str, depth: int) -> Any:
         line = self._line
         if token == "#{":
             return _set([*map(_hashable, self._until("}", depth))])
@@ -290,19 +288,19 @@ class _Reader:
             return _ESCAPES[match[2]]
 
         text = re.sub(r"\\(?:u([0-9a-fA-F]{4})|(.))", unescaped, token[1:-1], flags=re.DOTALL)
-        return self._whole(text)
+        return self._join_surrogates(text)
 
     def _character(self, name: str) -> str:
         if len(name) == 5 and name[0] == "u":
-            return self._whole(chr(int(name[1:], 16)))
+            return self._join_surrogates(chr(int(name[1:], 16)))
         if name in _CHARACTERS:
             return _CHARACTERS[name]
         if len(name) == 1:
             return name
         raise HistoryError(self._line, f"a character \\{_short(name)} that EDN does not have")
 
-    def _whole(self, text: str) -> str:
-        """Escapes come from UTF-16, where two of them may be one character; half of one is invalid."""
+    def _join_surrogates(self, text: str) -> str:
+        """Combines escaped UTF-16 surrogate pairs, and rejects unpaired surrogates."""
         if _SURROGATES.search(text):
             try:
                 return text.encode("utf-16", "surrogatepass").decode("utf-16")
@@ -311,22 +309,22 @@ class _Reader:
         return text
 
 
-def _map(found: Sequence[Any], line: int) -> dict[Any, Any]:
-    if len(found) % 2:
+def _map(items: Sequence[Any], line: int) -> dict[Any, Any]:
+    if len(items) % 2:
         raise HistoryError(line, "a map with a key that has no value")
     try:
-        made = dict(zip(found[::2], found[1::2], strict=True))
+        result = dict(zip(items[::2], items[1::2], strict=True))
     except TypeError:
-        made = dict(zip(map(_hashable, found[::2]), found[1::2], strict=True))
-    if 2 * len(made) != len(found):
+        result = dict(zip(map(_hashable, items[::2]), items[1::2], strict=True))
+    if 2 * len(result) != len(items):
         raise HistoryError(line, "a map that has the same key twice")
-    return made
+    return result
 
 
-def _set(found: Sequence[Hashable]) -> frozenset[Any] | tuple[Any, ...]:
-    """In Python, 1 and true are the same element. If there are both, all elements stay, so that they can be judged."""
-    made = frozenset(found)
-    return made if len(made) == len(found) else tuple(found)
+def _set(items: Sequence[Hashable]) -> frozenset[Any] | tuple[Any, ...]:
+    """Builds a set, or a tuple if that would lose elements: Python considers 1 and true equal."""
+    result = frozenset(items)
+    return result if len(result) == len(items) else tuple(items)
 
 
 def _hashable(value: Any) -> Hashable:

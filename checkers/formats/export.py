@@ -1,24 +1,16 @@
-"""Our histories in the format of Knossos and Elle: EDN maps, one on each line, in one vector.
+"""Exports a history as EDN for Knossos and Elle: one vector with one map per line.
 
-Their models differ from ours, so some things are written differently to keep their meaning:
+Their models differ from ours, so some things are translated to keep their meaning:
 
-- A key becomes part of the value, [key value], as in Jepsen's module for independent keys. If all operations are on
-  one key (or one is requested), it is left out, since Knossos' models have no keys. So that our reader need not guess,
-  the key is also beside the pair, as :independent/key; that is false beside a compare-and-set to a vector, which looks
-  like a pair.
-- A compare-and-set that did not match is ok here, with the value that it saw, and judged as a read of it. To Knossos an
-  ok cas is one that matched, and Jepsen's clients would let it fail and forget what it saw. It is written as that
-  read, with `:cas [expected new]` beside it for people. One that did not match although it saw what it expected becomes
-  a read of :saw-what-it-expected, which nobody writes.
-- To Knossos a read of nil says nothing. Ours read nothing, which is a value: null is written :nil in the values of
-  registers, and the model begins with it, (model/cas-register :nil). Our reader converts :nil back to null.
-- A transaction is Elle's: [[:append k v] [:r k [v ...]]], where a read of nothing is nil. If its parts are named
-  :read and :write, it is one of Knossos' multi-register, where null is :nil as in its other registers. Elle knows no
-  conditions, and they are left out.
-- The nemesis' events are all :info, like Jepsen's.
-- The mode of a read is beside it, `:read :sequential`. Knossos and Elle have no modes and ignore it; our reader uses
-  it, so that each read is judged by its promise.
-- Names of micro-operations, types, functions are keywords; all other strings are strings.
+- With several keys, values become [key value] pairs. :independent/key repeats the key so that our reader need not
+  guess; it is false on a compare-and-set that only looks like a pair.
+- Knossos assumes that a successful cas matched. One that did not is written as a read of the value that it saw, with
+  the original in :cas. If it saw the expected value, it reads :saw-what-it-expected, which nothing writes.
+- Knossos ignores reads of nil, so null in a register is written as :nil. Elle's transactions keep nil.
+- Elle has no conditions, so those steps are omitted.
+- Nemesis events are :info, as in Jepsen.
+- A read's mode is in :read, which only our reader uses.
+- Types and operation names are keywords; other strings stay strings.
 """
 
 from __future__ import annotations
@@ -41,19 +33,18 @@ _NAME_CHARACTERS: Final = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQ
 
 
 def jepsen_edn(history: History, *, key: str | None = None) -> Iterator[bytes]:
-    """The file, piece by piece. `key`: only the operations on it. Raises HistoryError for values that EDN cannot
-    represent."""
+    """Yields the file in pieces, optionally for one key only. Raises HistoryError for a value with no EDN form."""
     mismatched = {op.invoked for op in history.operations if op.f == "cas" and _mismatched(op.completion)}
     keys = {operation.key for operation in history.operations}
     if key is not None and key not in keys:
         raise HistoryError(1, f"there is no operation on the key {key!r}")
     keyed = key is None and keys != {None} and len(keys) > 1
-    begun = b"["
+    separator = b"["
     for event in history.events:
         if key is None or event.process == NEMESIS or event.key == key:
-            yield begun + _line(history, event, keyed, event.index in mismatched)
-            begun = b"\n "
-    yield b"]\n" if begun != b"[" else b"[]\n"
+            yield separator + _line(history, event, keyed, event.index in mismatched)
+            separator = b"\n "
+    yield b"]\n" if separator != b"[" else b"[]\n"
 
 
 def _mismatched(completion: Event | None) -> bool:
@@ -112,7 +103,7 @@ def _seen(event: Event) -> Any:
     same = (
         isinstance(event.value, list | tuple) and event.value and canonical(event.value[0]) == canonical(event.actual)
     )
-    return IMPOSSIBLE if same else _named_nothing(event.actual)
+    return IMPOSSIBLE if same else _explicit_nil(event.actual)
 
 
 def _value(event: Event) -> Any:
@@ -121,13 +112,13 @@ def _value(event: Event) -> Any:
     if event.f not in REGISTER or event.process == NEMESIS:
         return event.value
     if event.f in ("read", "get"):
-        return _named_nothing(event.value) if event.type is EventType.OK else event.value
+        return _explicit_nil(event.value) if event.type is EventType.OK else event.value
     if event.f == "cas" and isinstance(event.value, list | tuple):
-        return [_named_nothing(each) for each in event.value]
-    return event.value if event.type is EventType.FAIL else _named_nothing(event.value)
+        return [_explicit_nil(each) for each in event.value]
+    return event.value if event.type is EventType.FAIL else _explicit_nil(event.value)
 
 
-def _named_nothing(value: Any) -> Any:
+def _explicit_nil(value: Any) -> Any:
     return NOTHING if value is None else value
 
 
@@ -136,17 +127,17 @@ def _micro_operation(value: Any, type_: EventType) -> Any:
         return value
     name, rest = value[0], list(value[1:])
     if len(value) == 3 and (name == "write" or (name == "read" and type_ is EventType.OK)):
-        rest = [rest[0], _named_nothing(rest[1])]
+        rest = [rest[0], _explicit_nil(rest[1])]
     return [_name(name), *rest]
 
 
 def _name(text: str) -> str:
-    """A keyword, if the string can be one."""
+    """Returns the text as a keyword if it is a valid one."""
     return Keyword(text) if text and text[0].isalpha() and _NAME_CHARACTERS.issuperset(text) else text
 
 
 def edn(value: Any, depth: int = 0) -> str:
-    """A JSON value, or one with keywords, as EDN text. Raises TypeError for what is neither."""
+    """Formats a JSON value, which may contain keywords, as EDN. Raises TypeError for other values."""
     if depth > MOST_NESTED:
         raise TypeError(f"brackets are nested more than {MOST_NESTED} deep")
     if value is None or isinstance(value, bool):

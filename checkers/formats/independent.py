@@ -1,17 +1,14 @@
-"""Keys inside values: Jepsen's module for independent keys wraps each value into a pair, [key value].
+"""Extracts keys from values: the [key value] pairs of `jepsen.independent`, and {:key k, :value v} maps.
 
-In a file such a pair may be tagged (`#jepsen.independent/tuple [k v]`), have its key beside it (export.py), or look
-like any vector. In that case all events together decide. If they leave it open, the file is refused: overlooked keys
-would turn many objects into one, and the history would seem invalid.
+A pair may be tagged, be marked by export.py, or look like any other vector. In the last case the operations decide. An
+ambiguous file is rejected, because overlooking keys would merge objects and produce false anomalies.
 
-- An operation without an input, such as a read, is invoked with [key nil], or with nil if there are no keys.
-- Without any such operation a compare-and-set decides, if all written values are vectors of two: without keys,
-  [7 [1 2]] would expect 7, which nobody wrote, of an object that holds vectors. [[1 2] [3 4]] expects [1 2], if that
-  was written.
-- If all operations only write, keys could not change the verdict.
+- An operation without an argument, such as a read, is invoked with [key nil] if there are keys, and with nil if not.
+- Failing that, compare-and-sets decide: [7 [1 2]] has a key if 7 is the key of a write, while [[1 2] [3 4]] has none
+  if [1 2] was written.
+- If all operations are writes, keys cannot change the verdict.
 
-A completion is about the key with which it was invoked, whatever its own value is: one that failed or is unknown may
-have any value. An operation that failed may have any form, since it did nothing.
+A completion has the key of its invocation. A failed operation may have any form, since it had no effect.
 """
 
 from __future__ import annotations
@@ -33,31 +30,32 @@ INVOKED_WITH_NOTHING: Final = frozenset(
 HOW_TO_SAY: Final = "pass --keyed or --no-keys to specify whether values are [key value]"
 
 
-def with_keys(lines: Sequence[Line], keyed: bool | None = None) -> Sequence[Line]:
-    """The lines with key and value separated, if they are pairs. `keyed` says whether they are; None: the events
-    decide. Raises HistoryError if they leave it open, or if most are pairs and some are not."""
+def with_keys(records: Sequence[Line], keyed: bool | None = None) -> Sequence[Line]:
+    """Separates keys from values. If `keyed` is None it is inferred. Raises HistoryError if that is ambiguous, or if
+    only some values are pairs.
+    """
     if keyed is False:
-        return lines
-    if _keys_in_maps(lines, keyed):
-        return [*map(_split_map, lines)]
-    if keyed and (own := next((line for line in lines if line.key is not None), None)):
+        return records
+    if _keys_in_maps(records, keyed):
+        return [*map(_split_map, records)]
+    if keyed and (own := next((record for record in records if record.key is not None), None)):
         raise HistoryError(own.line, "the event already has a 'key' field: omit --keyed")
     if keyed is None:
-        if any(map(_is_said_to_be_pair, lines)):
-            return [*_apart(in_order(lines), only_said=True)]
-        if not are_keyed(lines):
-            return lines
-    return [*_apart(in_order(lines))]
+        if any(map(_is_marked_pair, records)):
+            return [*_split_pairs(in_order(records), only_marked=True)]
+        if not are_keyed(records):
+            return records
+    return [*_split_pairs(in_order(records))]
 
 
-def _keys_in_maps(lines: Sequence[Line], keyed: bool | None) -> bool:
+def _keys_in_maps(records: Sequence[Line], keyed: bool | None) -> bool:
     """Returns True if all arguments have the form {:key k, :value v}, and reads take one too."""
     read = bool(keyed)
-    for line in lines:
-        if line.type == "invoke" and line.process != NEMESIS:
-            if line.key is not None or not _is_keyed_map(line.value):
+    for record in records:
+        if record.type == "invoke" and record.process != NEMESIS:
+            if record.key is not None or not _is_keyed_map(record.value):
                 return False
-            read = read or line.f in INVOKED_WITH_NOTHING
+            read = read or record.f in INVOKED_WITH_NOTHING
     return read
 
 
@@ -65,120 +63,122 @@ def _is_keyed_map(value: Any) -> bool:
     return isinstance(value, dict) and "key" in value and value.keys() <= {"key", "value"}
 
 
-def _split_map(line: Line) -> Line:
-    if line.process == NEMESIS or not _is_keyed_map(line.value):
-        return line
-    return msgspec.structs.replace(line, key=line.value["key"], value=line.value.get("value"))
+def _split_map(record: Line) -> Line:
+    if record.process == NEMESIS or not _is_keyed_map(record.value):
+        return record
+    return msgspec.structs.replace(record, key=record.value["key"], value=record.value.get("value"))
 
 
-def are_keyed(lines: Sequence[Line]) -> bool:
-    """Decides by the events. Raises HistoryError if they leave it open."""
-    invoked = [line for line in lines if line.type == "invoke" and line.process != NEMESIS]
-    if not any(_is_pair(line.value) for line in invoked):
+def are_keyed(records: Sequence[Line]) -> bool:
+    """Infers whether values are pairs. Raises HistoryError if that is ambiguous."""
+    invoked = [record for record in records if record.type == "invoke" and record.process != NEMESIS]
+    if not any(_is_pair(record.value) for record in invoked):
         return False
-    if any(line.pair_key is False or line.key is not None for line in invoked):
+    if any(record.pair_key is False or record.key is not None for record in invoked):
         return False
     if any(map(speaks_for_keys, invoked)):
         return True
-    if any(line.value is None for line in invoked):
+    if any(record.value is None for record in invoked):
         return False
-    failed = _failed(lines)
-    return _swaps_tell([line for line in invoked if id(line) not in failed])
+    failed = _failed(records)
+    return _infer_from_cas([record for record in invoked if id(record) not in failed])
 
 
-def _swaps_tell(done: Sequence[Line]) -> bool:
-    """For invocations that all have an input. Raises HistoryError if these leave it open too."""
-    changes = [line for line in done if line.f not in INVOKED_WITH_NOTHING]
-    if not all(_is_pair(line.value) for line in changes or done):
+def _infer_from_cas(effective: Sequence[Line]) -> bool:
+    """Infers keys from compare-and-sets when every invocation has an argument. Raises HistoryError if it cannot."""
+    changes = [record for record in effective if record.f not in INVOKED_WITH_NOTHING]
+    if not all(_is_pair(record.value) for record in changes or effective):
         return False
-    swaps = [line for line in changes if line.f == "cas"]
-    if not all(may_hold_key(line.value) for line in swaps):
+    swaps = [record for record in changes if record.f == "cas"]
+    if not all(may_hold_key(record.value) for record in swaps):
         return False
-    writes = [line for line in changes if line.f != "cas"]
-    begins = {repr(line.value[0]) for line in swaps}
-    are_keys = begins <= {repr(line.value[0]) for line in writes}
-    are_values = begins <= {repr(line.value) for line in writes} | {repr(line.value[1]) for line in swaps}
-    if len(changes) < len(done) or (swaps and are_keys == are_values):
-        raise HistoryError(done[0].line, f"{shown(done[0].value)} is ambiguous: {HOW_TO_SAY}")
+    writes = [record for record in changes if record.f != "cas"]
+    begins = {repr(record.value[0]) for record in swaps}
+    are_keys = begins <= {repr(record.value[0]) for record in writes}
+    are_values = begins <= {repr(record.value) for record in writes} | {repr(record.value[1]) for record in swaps}
+    if len(changes) < len(effective) or (swaps and are_keys == are_values):
+        raise HistoryError(effective[0].line, f"{shown(effective[0].value)} is ambiguous: {HOW_TO_SAY}")
     return bool(swaps) and are_keys
 
 
 def may_hold_key(swap: Any) -> bool:
-    """For a compare-and-set's value: [key [old new]], or [old new] if the new value is a vector of two."""
+    """Returns True if a compare-and-set's value could be [key [old new]]."""
     return _is_pair(swap) and _is_two(swap[1])
 
 
-def speaks_for_keys(line: Line | Event) -> bool:
-    """An invocation that no object without keys has."""
-    value = line.value
+def speaks_for_keys(record: Line | Event) -> bool:
+    """Returns True for an invocation that makes sense only with keys."""
+    value = record.value
     if not _is_pair(value):
         return False
-    return (line.f in INVOKED_WITH_NOTHING and _is_nothing(value[1])) or is_transaction(value[1])
+    return (record.f in INVOKED_WITH_NOTHING and _is_nothing(value[1])) or is_transaction(value[1])
 
 
 def _is_nothing(value: Any) -> bool:
-    """Nil; or nils, if values have parts, as [version value]."""
+    """Returns True for nil, or a list of nils such as an empty [version value]."""
     return value is None or (isinstance(value, list) and bool(value) and all(each is None for each in value))
 
 
-def _failed(lines: Sequence[Line]) -> set[int]:
-    """The identities of the invocations that failed."""
+def _failed(records: Sequence[Line]) -> set[int]:
+    """Returns the ids of the invocations that failed."""
     found: set[int] = set()
-    asked: dict[str, Line] = {}
-    for line in in_order(lines):
-        process = repr(line.process)
-        if line.type == "invoke":
-            asked[process] = line
-        elif line.type == "fail" and process in asked:
-            found.add(id(asked[process]))
+    invocation: dict[str, Line] = {}
+    for record in in_order(records):
+        process = repr(record.process)
+        if record.type == "invoke":
+            invocation[process] = record
+        elif record.type == "fail" and process in invocation:
+            found.add(id(invocation[process]))
     return found
 
 
-def _apart(lines: Sequence[Line], *, only_said: bool = False) -> Iterator[Line]:
-    """`only_said`: a value that is not marked as a pair has no key."""
+def _split_pairs(records: Sequence[Line], *, only_marked: bool = False) -> Iterator[Line]:
+    """Splits each pair. With `only_marked`, unmarked values have no key."""
     keys: dict[int | str, Any] = {}
-    odd: dict[int | str, Line] = {}
-    for line in lines:
-        if line.process == NEMESIS:
-            yield line
+    unpaired: dict[int | str, Line] = {}
+    for record in records:
+        if record.process == NEMESIS:
+            yield record
             continue
-        process = line.process if type(line.process) is int else repr(line.process)
-        paired = _is_said_to_be_pair(line) if only_said else _is_pair(line.value)
-        if line.type == "invoke":
+        process = record.process if type(record.process) is int else repr(record.process)
+        paired = _is_marked_pair(record) if only_marked else _is_pair(record.value)
+        if record.type == "invoke":
             keys.pop(process, None)
             if paired:
-                keys[process] = line.value[0]
-            elif not only_said:
-                odd[process] = line
-        elif process in odd and (asked := odd.pop(process)) and line.type != "fail":
-            raise _no_pair(asked)
-        yield _of(line, keys, process, paired, only_said=only_said)
-    for line in odd.values():
-        raise _no_pair(line)
+                keys[process] = record.value[0]
+            elif not only_marked:
+                unpaired[process] = record
+        elif process in unpaired and (invocation := unpaired.pop(process)) and record.type != "fail":
+            raise _no_pair(invocation)
+        yield _split_pair(record, keys, process, paired, only_marked=only_marked)
+    for record in unpaired.values():
+        raise _no_pair(record)
 
 
-def _of(line: Line, keys: dict[int | str, Any], process: int | str, paired: bool, *, only_said: bool) -> Line:
-    """The line with its own key, or with that of its invocation if it has none."""
-    if process not in keys and not (paired and line.type == "ok"):
-        return line
-    if paired and (line.type == "ok" or line.value[0] == keys[process]):
-        return msgspec.structs.replace(line, key=line.value[0], value=line.value[1])
-    if line.type == "ok" and line.value is not None:
-        if only_said:
-            return line
-        raise _no_pair(line)
-    return msgspec.structs.replace(line, key=keys[process], value=None)
+def _split_pair(
+    record: Line, keys: dict[int | str, Any], process: int | str, paired: bool, *, only_marked: bool
+) -> Line:
+    """Splits one record, taking the key from its invocation if necessary."""
+    if process not in keys and not (paired and record.type == "ok"):
+        return record
+    if paired and (record.type == "ok" or record.value[0] == keys[process]):
+        return msgspec.structs.replace(record, key=record.value[0], value=record.value[1])
+    if record.type == "ok" and record.value is not None:
+        if only_marked:
+            return record
+        raise _no_pair(record)
+    return msgspec.structs.replace(record, key=keys[process], value=None)
 
 
-def _no_pair(line: Line) -> HistoryError:
-    return HistoryError(line.line, f"{shown(line.value)} is not a [key value] pair like the others: {HOW_TO_SAY}")
+def _no_pair(record: Line) -> HistoryError:
+    return HistoryError(record.line, f"{shown(record.value)} is not a [key value] pair like the others: {HOW_TO_SAY}")
 
 
-def _is_said_to_be_pair(line: Line) -> bool:
-    if isinstance(line.value, KeyAndValue):
+def _is_marked_pair(record: Line) -> bool:
+    if isinstance(record.value, KeyAndValue):
         return True
-    told = line.pair_key
-    return told is not None and told is not False and _is_pair(line.value) and bool(line.value[0] == told)
+    marker = record.pair_key
+    return marker is not None and marker is not False and _is_pair(record.value) and bool(record.value[0] == marker)
 
 
 def _is_pair(value: Any) -> bool:

@@ -1,4 +1,4 @@
-"""Jepsen's operations as lines for people: PROCESS :TYPE :F VALUE, and perhaps an ERROR, with tabs between them.
+"""Reads history.txt and jepsen.log, whose events are tab-separated lines: PROCESS :TYPE :F VALUE [ERROR].
 
 history.txt has only these. In jepsen.log they follow the logger's prefix, which over the years has been
 
@@ -8,7 +8,7 @@ history.txt has only these. In jepsen.log they follow the logger's prefix, which
     INFO [jepsen worker 0] jepsen.util: 0 ...                               the same on the console
     {"message": "0 :invoke ...", "logger_name": "jepsen.util", ...}         where a test asks for JSON
 
-and from jepsen.print since 2026. So the logger's name and what follows it count. Other lines of a log are ignored; in
+and from jepsen.print since 2026. The reader looks for the logger's name. Other lines of a log are ignored; in
 history.txt only an error may continue over several lines. The value is EDN, the error is free text.
 """
 
@@ -31,44 +31,49 @@ _EVENT: Final = re.compile(r"(?:[0-9]{1,18}|:nemesis)\s+:[a-z]")
 _REST: Final = re.compile(
     r"(?P<process>[0-9]{1,18}|:nemesis)\s+:(?P<type>\S+)\s+:?(?P<f>\S+)\s+(?P<value>[^\s][^\t]*)(?:\t(?P<error>.*))?"
 )
-_WHOLE: Final = re.compile(r"""(?:[])}"]|\snil)$""")
-"""A value that shows where it ends: a 4 may be the beginning of 42."""
+_COMPLETE: Final = re.compile(r"""(?:[])}"]|\snil)$""")
+"""Matches a value that cannot be truncated. A final 4, by contrast, may be the start of 42."""
 FORM: Final = "PROCESS :TYPE :F VALUE"
 
 
 def logged(text: str) -> bool:
-    """Whether it begins like history.txt, or has a logged operation."""
-    return _EVENT.match(text.lstrip()) is not None or next(_of_log(text.split("\n")), None) is not None
+    """Returns True if the text starts like history.txt or contains a logged operation."""
+    return _EVENT.match(text.lstrip()) is not None or next(_log_events(text.split("\n")), None) is not None
 
 
 def read_jepsen_log(data: bytes, **options: Unpack[ReadOptions]) -> History:
-    """Raises HistoryError. A file without any such line is not a history."""
     lines = decoded(data).split("\n")
-    found = [*(_of_log(lines) if not _EVENT.match(next(filter(str.strip, lines)).lstrip()) else _alone(lines))]
+    found = [
+        *(
+            _log_events(lines)
+            if not _EVENT.match(next(filter(str.strip, lines)).lstrip())
+            else _history_txt_events(lines)
+        )
+    ]
     if not found:
         raise HistoryError(1, f"no line of the form 'INFO  jepsen.util - {FORM}'")
     for number in range(found[0][0], found[-1][0]):
         if "Running test" in lines[number] and "jepsen.core" in lines[number]:
             raise HistoryError(number + 1, "a second test starts here: check each test's part of the log separately")
     events = [_event(number, rest) for number, rest in found]
-    if found[-1][0] == len(lines) and not _WHOLE.search(found[-1][1]):
+    if found[-1][0] == len(lines) and not _COMPLETE.search(found[-1][1]):
         raise HistoryError(len(lines), "the last line may be truncated: add a newline if it is complete")
     return history_of(events, **options)
 
 
-def _of_log(lines: list[str]) -> Iterator[tuple[int, str]]:
-    """Each operation's line with its number, from 1."""
+def _log_events(lines: list[str]) -> Iterator[tuple[int, str]]:
+    """Yields the line number and text of each logged event."""
     for number, line in enumerate(lines, 1):
         if "jepsen." not in line:
             continue
-        line = _of_json(line) if line.startswith("{") else line
+        line = _json_to_text(line) if line.startswith("{") else line
         match = _LOGGER.search(line)
         if match is not None and _EVENT.match(line, match.end()) and "INFO" in line[: match.start()]:
             yield number, line[match.end() :].rstrip()
 
 
-def _of_json(line: str) -> str:
-    """In the form of the other logs."""
+def _json_to_text(line: str) -> str:
+    """Converts a JSON log entry to the plain-text layout."""
     try:
         entry = json.loads(line)
         return f"{entry['level']} {entry['logger_name']} {entry['message']}"
@@ -76,7 +81,7 @@ def _of_json(line: str) -> str:
         return ""
 
 
-def _alone(lines: list[str]) -> Iterator[tuple[int, str]]:
+def _history_txt_events(lines: list[str]) -> Iterator[tuple[int, str]]:
     error = False
     for number, line in enumerate(lines, 1):
         if _EVENT.match(line.lstrip(" ")):
@@ -93,7 +98,7 @@ def _event(number: int, rest: str) -> Line:
     process, type_, f, value, error = match.groups()
     if process == ":nemesis":
         return Line(number, NEMESIS, type_, f, value, error=error)
-    if type_ == "info":  # what it holds is the value again, or in old logs the error
+    if type_ == "info":  # the value repeats the argument, or is the error in old logs
         return Line(number, int(process), type_, f, error=error or value.removeprefix(":"))
     return Line(number, int(process), type_, f, _value(number, value), error=error)
 

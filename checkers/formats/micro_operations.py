@@ -18,7 +18,7 @@ TRANSACTION: Final = "txn"
 
 
 def is_transaction(value: Any, names: Sequence[str] = (*OF_ELLE, *OF_KNOSSOS)) -> bool:
-    """Whether it can only be a transaction."""
+    """Returns True for a non-empty list of micro-operations."""
     return isinstance(value, list | tuple) and bool(value) and all(_is_micro_operation(each, names) for each in value)
 
 
@@ -29,31 +29,32 @@ def _is_micro_operation(value: Any, names: Sequence[str]) -> bool:
 
 
 def whole(value: Sequence[Any]) -> list[Any]:
-    """[:r k] is [:r k nil]."""
+    """Expands [:r k] to [:r k nil]."""
     return [[*each, None] if len(each) == 2 else each for each in value]
 
 
-def with_transactions(lines: Sequence[Line]) -> Sequence[Line]:
-    """If clients did transactions, each is a `txn`, whatever its own name is: tests that only write in some, and only
-    read in others, name them accordingly. Keys beside them (independent.py) are moved into them: [:r k v] of key i is
-    [:r [i k] v]."""
-    first = next((line for line in lines if line.process != NEMESIS and line.value is not None), None)
+def with_transactions(records: Sequence[Line]) -> Sequence[Line]:
+    """Renames all transactions to `txn`, since some tests call them `read` or `write`.
+
+    An independent key i moves into the steps: [:r k v] becomes [:r [i k] v].
+    """
+    first = next((record for record in records if record.process != NEMESIS and record.value is not None), None)
     if first is None or not is_transaction(first.value):
-        return lines
-    invoked = (line for line in lines if line.type == "invoke" and line.process != NEMESIS and line.value)
-    if not all(line.f == TRANSACTION or is_transaction(line.value) for line in invoked):
-        return lines  # transactions are only one of several workloads
-    return [line if line.process == NEMESIS else _transaction(line) for line in lines]
+        return records
+    invoked = (record for record in records if record.type == "invoke" and record.process != NEMESIS and record.value)
+    if not all(record.f == TRANSACTION or is_transaction(record.value) for record in invoked):
+        return records  # transactions are only one of several workloads
+    return [record if record.process == NEMESIS else _transaction(record) for record in records]
 
 
-def _transaction(line: Line) -> Line:
-    value = line.value
+def _transaction(record: Line) -> Line:
+    value = record.value
     if is_transaction(value):
         value = whole(value)
-        if line.key is not None:
-            value = [[name, _inside(line, key), seen] for name, key, seen in value]
-    return msgspec.structs.replace(line, f=TRANSACTION, key=None, value=value)
+        if record.key is not None:
+            value = [[name, _qualified_key(record, key), seen] for name, key, seen in value]
+    return msgspec.structs.replace(record, f=TRANSACTION, key=None, value=value)
 
 
-def _inside(line: Line, key: Any) -> str:
-    return as_text([as_json(line.line, each) for each in (line.key, key)])
+def _qualified_key(record: Line, key: Any) -> str:
+    return as_text([as_json(record.line, each) for each in (record.key, key)])

@@ -120,8 +120,10 @@ def _records(line: int, cells: dict[str, Any], roles: Mapping[str, str], options
     f, value, argument, start, end = map(row.get, ("f", "value", "input", "start", "end"))
     if start is None or not isinstance(f, str):
         raise HistoryError(line, f"the row has no valid {roles['start' if start is None else 'f']!r}")
-    f = f if options.get("verbatim") else f.lower().removeprefix(":")
+    f = f if options.get("verbatim") else f.strip().lower().removeprefix(":")
     end = None if end in (NEVER, str(NEVER)) else end
+    if isinstance(process := row.get("process"), float) and process.is_integer():
+        row["process"] = int(process)
     outcome = _outcome(line, row, ended=end is not None)
     if f == "cas" and "expected" in roles:
         argument, value = [row.get("expected"), row.get("new" if "new" in roles else "value")], None
@@ -150,7 +152,7 @@ def _outcome(line: int, row: Mapping[str, Any], *, ended: bool) -> str:
     status = row.get("status")
     if status is None:
         return "ok" if ended and not row.get("error") else "info"
-    outcome = OUTCOMES.get(str(status).lower().removeprefix(":"))
+    outcome = OUTCOMES.get(str(status).strip().lower().removeprefix(":"))
     if outcome is None:
         raise HistoryError(line, f"the status {shown(status)} is not one of {', '.join(OUTCOMES)}")
     if outcome != "info" and not ended:

@@ -1,8 +1,7 @@
-"""Bytes as text: the only place where a file is unpacked and decoded, or refused because of its encoding.
+"""Decompresses history files and converts them to UTF-8.
 
-People's files may be compressed by gzip, in UTF-16 (as Windows saves "Unicode"), with a byte order mark, or with the
-line ends of an old Mac. After `opened` all are UTF-8. A code page such as Latin-1, which no file names, is refused, not
-guessed.
+Files may be gzipped, in UTF-16 or UTF-32, and have a byte order mark or old Mac line endings. Code pages such as
+Latin-1 cannot be recognized reliably and are rejected.
 """
 
 from __future__ import annotations
@@ -17,11 +16,11 @@ from typing import Final
 from raftstorm.checkers.history import HistoryError
 
 MOST_BYTES: Final = 1 << 30
-"""For a history in our own format, unpacked: three times a million operations."""
+"""The limit for a decompressed history.jsonl: about three million operations."""
 MOST_TEXT_BYTES: Final = 1 << 29
-"""For a history in any other format, which takes ten times its size in memory while it is read."""
+"""The limit for other formats, which need ten times their size in memory."""
 MOST_EVENT_BYTES: Final = 1 << 24
-"""For one event: a final read of a million elements has half of that."""
+"""The limit for one event: twice the size of a read of a million elements."""
 _PIECE: Final = 1 << 20
 _GZIP: Final = b"\x1f\x8b"
 _JEPSEN: Final = b"JEPSEN\0"
@@ -38,17 +37,17 @@ _CI_PREFIX: Final = re.compile(
 )
 """A timestamp as GitHub Actions and Jenkins add it. `gh run view --log` also puts the job and the step before it."""
 _COLOR: Final = re.compile(rb"\x1b\[[0-9;]*m")
-_OTHER_FILE: Final = "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
+_BINARY_FILE: Final = "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
 
 
 def opened(data: bytes) -> bytes:
-    """The file's content, in UTF-8. Raises HistoryError if it is too large, damaged, or Jepsen's binary form."""
+    """Returns the content as UTF-8. Raises HistoryError if it is too large, corrupt, or in Jepsen's binary format."""
     if data.startswith(_GZIP):
-        data = _unpacked(data)
+        data = _decompress(data)
     if len(data) > MOST_BYTES:
         raise _too_large("the file")
     if data.startswith(_JEPSEN):
-        raise HistoryError(1, _OTHER_FILE)
+        raise HistoryError(1, _BINARY_FILE)
     encoding = _encoding(data)
     if encoding is not None:
         try:
@@ -69,7 +68,7 @@ def reject_large(data: bytes) -> None:
         raise HistoryError(1, f"the file exceeds {MOST_TEXT_BYTES >> 20} MB, the limit for all except history.jsonl")
 
 
-def _unpacked(data: bytes) -> bytes:
+def _decompress(data: bytes) -> bytes:
     unpacked = io.BytesIO()
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(data)) as packed:
@@ -87,7 +86,7 @@ def _too_large(subject: str) -> HistoryError:
 
 
 def _encoding(data: bytes) -> str | None:
-    """For text that is not UTF-8: by the byte order mark, or by the zero byte in each of the first two characters."""
+    """Recognizes UTF-16 and UTF-32 by a byte order mark, or by zero bytes in the first two characters."""
     for mark, name in _MARKS:
         if data.startswith(mark):
             return name
@@ -102,10 +101,10 @@ def decoded(data: bytes) -> str:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         if error.start < 4 and len(data) > 4:
-            raise HistoryError(1, f"not UTF-8: {_OTHER_FILE}") from None
+            raise HistoryError(1, f"not UTF-8: {_BINARY_FILE}") from None
         raise HistoryError(data.count(b"\n", 0, error.start) + 1, "not UTF-8") from None
     if (at := text.find("\0")) >= 0:
-        raise HistoryError(text.count("\n", 0, at) + 1, "a NUL byte, so this is no text")
+        raise HistoryError(text.count("\n", 0, at) + 1, "a NUL byte, so this is not a text file")
     if not text or text.isspace():
         raise HistoryError(1, "the file is empty")
     return text

@@ -15,7 +15,8 @@ from raftstorm.checkers.history import HistoryError
 
 DAY_NS: Final = 24 * 3600 * 10**9
 UNITS_NS: Final = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9}
-_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,19}(?:\.[0-9]{1,18})?")
+_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,19}(?:\.[0-9]{1,20})?(?:[eE]-[0-9]{1,2})?")
+"""A positive exponent is rejected, because it means that a spreadsheet has rounded the timestamp."""
 _DATE: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ])?(\d\d:\d\d:\d\d)(?:[.,](\d{1,9}))? ?(Z|[+-][\d:]{2,5})?", re.ASCII)
 
 

@@ -1,11 +1,11 @@
-"""EDN values as JSON values, which is what histories have.
+"""Converts EDN values to JSON values.
 
     keywords, symbols, characters   their names, as strings
-    lists, vectors, sets            arrays (a set's members in an order that is always the same)
+    lists, vectors, sets            arrays (a set's members in a deterministic order)
     maps                            objects; a key that is not a name becomes its JSON text: {0 10} is {"0": 10}
     :nil                            null (see export.py, which writes it)
 
-Two keys of one map, or of one history, that would become the same are an error: merging them could hide a mistake.
+Two keys of one map, or of one history, that would become the same are an error: merging them could hide a bug.
 """
 
 from __future__ import annotations
@@ -39,17 +39,16 @@ def as_json(line: int, value: Any) -> Any:
 
 
 def _object(line: int, value: dict[Any, Any]) -> dict[str, Any]:
-    made = {name_of(line, name): as_json(line, member) for name, member in value.items()}
-    if len(made) != len(value):
+    result = {name_of(line, name): as_json(line, member) for name, member in value.items()}
+    if len(result) != len(value):
         raise HistoryError(line, "a map with two keys that are the same in JSON")
-    return made
+    return result
 
 
 def name_of(line: int, value: Any) -> str:
-    """A map's key, or a register's, as the string that names it."""
+    """Converts a map key or register key to a string."""
     return str(value) if isinstance(value, str) else as_text(as_json(line, value))
 
 
 def as_text(value: Any) -> str:
-    """A JSON value as JSON text."""
     return msgspec.json.encode(value, order="deterministic").decode()

@@ -1,8 +1,7 @@
-"""Invariants: promises of whole objects that can be checked in a history without searching for an order of it.
+"""Invariant checkers, which need no search for a linearization.
 
-Each checker here counts, compares or keeps bounds, in time nearly proportional to the length of the history, and says
-invalid only if no order of the operations explains them. The beginning of each file says what it decides, and what it
-leaves to the checkers of linearizability or of transactions.
+Each counts, compares or tracks bounds in near-linear time, and reports invalid only if no order of the operations could
+explain them. Each module states what it decides and what it leaves to the linearizability and transaction checkers.
 """
 
 from raftstorm.checkers.invariants.availability import Availability

@@ -1,9 +1,9 @@
 """Availability: how much was served, the longest gap, and how soon the system served again after each fault.
 
-Consensus always promises safety, but progress only while a majority can communicate. So these numbers are only
-reported, and by themselves make nothing invalid. For a system that promises more there are limits: a minimum share of
-operations served and a longest gap, for each workload, and a longest time from the end of a fault to the first answer
-and to the first answered write. Limits are times, so whether they are kept also depends on the machine.
+Consensus always guarantees safety, but progress only while a majority can communicate. So these numbers are only
+reported, and by themselves make nothing invalid. For a system that guarantees more there are limits: a minimum share of
+operations served and a longest gap, for each workload, and a longest time from the end of a fault to the first response
+and to the first completed write. Limits are times, so whether they are kept also depends on the machine.
 """
 
 from __future__ import annotations
@@ -20,14 +20,16 @@ from raftstorm.checkers.invariants.recovery import Recovery, by_kind
 from raftstorm.checkers.invariants.served import NS, done_ns, served_row, width_s
 from raftstorm.checkers.verdict import Result
 
-TOLD: Final = "Nothing is promised: this reports how much was served, and how soon again after faults."
+TOLD: Final = "Informational: the share of operations served, and the recovery time after faults."
 ALL: Final = "all operations"
 
 
 @dataclass(frozen=True)
 class Availability:
-    """`workloads`: names of groups of operations, and which operations each has; if empty, there is one group of all.
-    `least_share` from 0 to 1. `longest_recovery_s`: for faults during whose recovery no other was in force."""
+    """Measures availability for each named group in `workloads`, or for all operations together.
+
+    `least_share` is between 0 and 1. `longest_recovery_s` applies only to recoveries that no other fault disturbed.
+    """
 
     workloads: Mapping[str, Callable[[Operation], bool]] = field(default_factory=dict)
     least_share: float | None = None
@@ -47,14 +49,14 @@ class Availability:
         recovered = recovery.rows()
         failovers = measure_failovers(operations, recovery.windows, recording.statuses)
         findings = Findings()
-        self._hold_to_limits(findings, rows)
+        self._check_limits(findings, rows)
         if self.longest_recovery_s is not None:
             for row in recovered:
                 if row["lifted_s"] is not None and not row["meanwhile"]:
-                    _hold_recovery(findings, self.longest_recovery_s, row, recovery.last_calls_ns)
+                    _check_recovery(findings, self.longest_recovery_s, row, recovery.last_calls_ns)
         return findings.result(
             self.name,
-            self._promise(),
+            self._guarantee(),
             operations=len(operations),
             workloads=rows,
             nodes=nodes,
@@ -66,7 +68,7 @@ class Availability:
             failover_ms=summarize_failovers(failovers),
         )
 
-    def _promise(self) -> str:
+    def _guarantee(self) -> str:
         limits = [
             f"at least {self.least_share:.1%} of the operations are served" if self.least_share is not None else "",
             f"no gap is longer than {self.longest_gap_s:g} s" if self.longest_gap_s is not None else "",
@@ -75,23 +77,22 @@ class Availability:
             else "",
         ]
         kept = ", and ".join(limit for limit in limits if limit)
-        return f"As was asked for, {kept}." if kept else TOLD
+        return f"As configured, {kept}." if kept else TOLD
 
-    def _hold_to_limits(self, findings: Findings, rows: Sequence[Mapping[str, Any]]) -> None:
+    def _check_limits(self, findings: Findings, rows: Sequence[Mapping[str, Any]]) -> None:
         for row in rows:
             share, gap_s = row["share"], row["longest_gap_s"]
             if self.least_share is not None and share is not None and share < self.least_share:
-                text = f"of {row['name']} {share:.2%} was served, where {self.least_share:.2%} was asked for"
-                _over(findings, "too-little-served", text)
+                text = f"{row['name']}: {share:.2%} served, below the minimum of {self.least_share:.2%}"
+                _report(findings, "too-little-served", text)
             if self.longest_gap_s is not None and gap_s > self.longest_gap_s:
                 since = f"{row['longest_gap_from_s']:.3f} s"
-                text = f"nothing of {row['name']} was served for {gap_s:.3f} s from {since} on"
-                _over(findings, "long-gap", f"{text}, where {self.longest_gap_s:g} s was asked for")
+                text = f"{row['name']}: nothing was served for {gap_s:.3f} s starting at {since}"
+                _report(findings, "long-gap", f"{text}; the limit is {self.longest_gap_s:g} s")
 
 
-def _hold_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], last_calls_ns: Sequence[int]) -> None:
-    """`last_calls_ns`: when the last operation was called, and the last write. If there was no call after the limit had
-    passed, that says nothing."""
+def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], last_calls_ns: Sequence[int]) -> None:
+    """Reports a slow recovery, unless clients stopped sending (`last_calls_ns`: any, write) before the limit."""
     named = zip(("first_ok_ms", "first_write_ms"), ("operation", "write"), last_calls_ns, strict=True)
     for name, what, last_ns in named:
         time_ms = row[name]
@@ -100,13 +101,13 @@ def _hold_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], l
             took = "never" if time_ms is None else f"only after {time_ms / 1000:.3f} s"
             text = (
                 f"after {row['fault']}, a {row['kind']} that was lifted at {row['lifted_s']:.3f} s, the next {what} "
-                f"was served {took}, where {limit_s:g} s was asked for"
+                f"was served {took}; the limit is {limit_s:g} s"
             )
-            _over(findings, "slow-recovery", text)
+            _report(findings, "slow-recovery", text)
             return
 
 
-def _over(findings: Findings, kind: str, text: str) -> None:
+def _report(findings: Findings, kind: str, text: str) -> None:
     findings.add(kind, lambda: (text, ()))
 
 

@@ -5,8 +5,8 @@ The total is given, or is that of the initial balances, or otherwise that of the
 
 If the initial balances are known and reads are linearizable, there is a stronger check: a read's balances are the
 initial ones, changed by every transfer that was acknowledged before the read began, and by some of those that overlap
-it or whose answers never came. A search decides whether some choice of these results in the balances (subset.py). The
-question is NP-complete, so the search for one read is bounded; if it gives up, the answer is unknown.
+it or without a response. A search decides whether some choice of these results in the balances (subset.py). The
+question is NP-complete, so the search for one read is bounded; if it gives up, the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -25,15 +25,14 @@ from raftstorm.checkers.linearizability.words import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Money is neither made nor lost: every read is a snapshot of all accounts."
+PROMISE: Final = "Money is conserved: every read is a snapshot of all accounts."
 MOST_UNDECIDED: Final = 20
 """After this many undecided reads of one bank, no more searches are made."""
 
 
 @dataclass(frozen=True)
 class Bank:
-    """`total`: of all accounts. `initial`: their balances at the beginning. `linearizable`: reads promise to include
-    whatever was acknowledged before they began."""
+    """Checks a bank with the given `total` or `initial` balances. If `linearizable`, reads must not be stale."""
 
     total: int | None = None
     initial: Mapping[str, int] | None = None
@@ -45,35 +44,36 @@ class Bank:
         findings = Findings()
         tally = Counter[str]()
         for key, operations in by_key(recording.history.operations).items():
-            _Judge(self, key, findings, tally).judge(operations, budget)
+            _BankCheck(self, key, findings, tally).check(operations, budget)
         return findings.result(
             self.name,
             PROMISE,
             operations=tally["reads"],
-            unknown=_unknown(tally),
+            unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("reads", "transfers", "snapshots_explained", "snapshots_undecided")},
         )
 
 
-def _unknown(tally: Counter[str]) -> str | None:
+def _unknown_reason(tally: Counter[str]) -> str | None:
     if not tally["reads"]:
         return "no bank was read"
     if count := tally["snapshots_undecided"]:
-        return f"of {count:,} reads it could not be decided whether transfers explain their balances"
+        return f"the search for transfers that explain the balances gave up on {count:,} reads"
     return None
 
 
-class _Begun(NamedTuple):
-    """What was known when a read began: the sum of the settled transfers, those in flight, and how many of those that
-    were ever acknowledged had been invoked."""
+class _ReadStart(NamedTuple):
+    """The state when a read began: the settled sum, the transfers in flight, and the number of successful transfers
+    invoked so far.
+    """
 
     settled: Balances
-    flying: list[Operation]
+    in_flight: list[Operation]
     invoked: int
 
 
-class _Judge:
-    """Judges one bank."""
+class _BankCheck:
+    """Checks one bank."""
 
     def __init__(self, rules: Bank, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules = rules
@@ -86,29 +86,29 @@ class _Judge:
         self._explaining = rules.initial is not None and rules.linearizable
         self._undecided = 0
 
-    def judge(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def check(self, operations: Sequence[Operation], budget: Budget) -> None:
         for number, (read, begun, acknowledged) in enumerate(_reads(operations, self._unknowns)):
             if number % 256 == 0:
                 budget.spend()
             self._tally["reads"] += 1
-            if self._is_whole(read) and self._explaining:
-                self._explain(read, begun.settled, [*begun.flying, *acknowledged[begun.invoked :]])
+            if self._check_read(read) and self._explaining:
+                self._explain(read, begun.settled, [*begun.in_flight, *acknowledged[begun.invoked :]])
         self._tally["transfers"] += sum(op.f == "transfer" and op.outcome is EventType.OK for op in operations)
 
     # Each read by itself.
 
-    def _is_whole(self, read: Operation) -> bool:
-        """Whether this read alone is correct; otherwise reports it."""
-        wrong = self._wrong(read)
+    def _check_read(self, read: Operation) -> bool:
+        """Checks one read in isolation, and reports it if it is wrong."""
+        wrong = self._violation(read)
         if wrong is None:
             self._first = self._first or read
             return True
-        kind, words, others = wrong
-        text = f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: {words}"
+        kind, problem, others = wrong
+        text = f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: {problem}"
         self._findings.add(kind, lambda: (text, (*others, read)), key=self._key)
         return False
 
-    def _wrong(self, read: Operation) -> tuple[str, str, list[Operation]] | None:
+    def _violation(self, read: Operation) -> tuple[str, str, list[Operation]] | None:
         balances, first, rules = read.value, self._first, self._rules
         if not isinstance(balances, dict) or not all(type(one) in (int, float) for one in balances.values()):
             return "not-balances", "not a number for every account", []
@@ -116,12 +116,16 @@ class _Judge:
         expected = rules.initial if rules.initial is not None else first.value if first is not None else balances
         if balances.keys() != expected.keys():
             odd = sorted(balances.keys() ^ expected.keys())
-            return "other-accounts", f"missing or unheard of: {listing(odd)}", others if rules.initial is None else []
+            return (
+                "other-accounts",
+                f"missing or unexpected accounts: {listing(odd)}",
+                others if rules.initial is None else [],
+            )
         given = sum(rules.initial.values()) if rules.total is None and rules.initial is not None else rules.total
         total = given if given is not None else sum(expected.values())
         if sum(balances.values()) != total:
-            words = f"{sum(balances.values()):,} in all instead of {total:,}"
-            return "wrong-total", words, others if given is None else []
+            problem = f"{sum(balances.values()):,} in all instead of {total:,}"
+            return "wrong-total", problem, others if given is None else []
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not rules.negative_allowed:
             return "negative-balance", f"below zero: {listing(below)}", []
@@ -129,7 +133,7 @@ class _Judge:
 
     # What explains it.
 
-    def _explain(self, read: Operation, settled: Balances, flying: Sequence[Operation]) -> None:
+    def _explain(self, read: Operation, settled: Balances, in_flight: Sequence[Operation]) -> None:
         assert self._rules.initial is not None
         taken = self._unknowns.sum
         left = {
@@ -138,7 +142,9 @@ class _Judge:
             if (rest := read.value[account] - initial - settled.get(account, 0) - taken.get(account, 0))
         }
         try:
-            explained = self._unknowns.explain(left, [change for op in flying if (change := change_of(op)) is not None])
+            explained = self._unknowns.explain(
+                left, [change for op in in_flight if (change := change_of(op)) is not None]
+            )
         except Undecided:
             self._undecided += 1
             self._tally["snapshots_undecided"] += 1
@@ -147,47 +153,50 @@ class _Judge:
         self._tally["snapshots_explained"] += explained
         if not explained:
             self._explaining = False  # money that is lost stays lost: later reads say the same
-            self._no_snapshot(read, flying)
+            self._no_snapshot(read, in_flight)
 
-    def _no_snapshot(self, read: Operation, flying: Sequence[Operation]) -> None:
-        def tell() -> Told:
+    def _no_snapshot(self, read: Operation, in_flight: Sequence[Operation]) -> None:
+        def describe() -> Told:
             text = (
-                f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: beside all transfers "
-                f"acknowledged before it began, no choice among the {len(flying):,} in flight and the "
-                f"{len(self._unknowns):,} whose answers never came makes these balances"
+                f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: given all transfers "
+                f"acknowledged before it began, no choice among the {len(in_flight):,} in flight and the "
+                f"{len(self._unknowns):,} indeterminate ones gives these balances"
             )
-            return text, [read, *(flying if len(flying) < MOST_LISTED else ())]
+            return text, [read, *(in_flight if len(in_flight) < MOST_LISTED else ())]
 
-        self._findings.add("no-snapshot", tell, key=self._key)
+        self._findings.add("no-snapshot", describe, key=self._key)
 
 
-def _reads(operations: Sequence[Operation], unknowns: Unknowns) -> Iterator[tuple[Operation, _Begun, list[Operation]]]:
-    """Each answered read, in the order of answers, with what was known when it began, and the transfers invoked by now
-    that were ever acknowledged. Adds the others to `unknowns` as they are invoked."""
-    moments = [(op.invoked, False, op) for op in operations if op.outcome is not EventType.FAIL]
-    moments += [(op.returned, True, op) for op in operations if op.outcome is EventType.OK]
-    moments.sort(key=lambda moment: moment[0])
+def _reads(
+    operations: Sequence[Operation], unknowns: Unknowns
+) -> Iterator[tuple[Operation, _ReadStart, list[Operation]]]:
+    """Yields successful reads in completion order, each with the state when it began and the successful transfers
+    invoked so far. Adds indeterminate transfers to `unknowns` along the way.
+    """
+    endpoints = [(op.invoked, False, op) for op in operations if op.outcome is not EventType.FAIL]
+    endpoints += [(op.returned, True, op) for op in operations if op.outcome is EventType.OK]
+    endpoints.sort(key=lambda endpoint: endpoint[0])
     settled: Balances = {}
     acknowledged: list[Operation] = []
-    flying: dict[int, Operation] = {}
-    begun: dict[int, _Begun] = {}
-    for _, answered, op in moments:
+    in_flight: dict[int, Operation] = {}
+    begun: dict[int, _ReadStart] = {}
+    for _, completed, op in endpoints:
         if op.f == "transfer":
             change = change_of(op)
             if change is None:
                 continue
             if op.outcome is EventType.INFO:
                 unknowns.add(change)
-            elif answered:
-                del flying[op.invoked]
+            elif completed:
+                del in_flight[op.invoked]
                 change.add_to(settled)
             else:
-                flying[op.invoked] = op
+                in_flight[op.invoked] = op
                 acknowledged.append(op)
-        elif op.f == "read" and answered:
+        elif op.f == "read" and completed:
             yield op, begun.pop(op.invoked), acknowledged
         elif op.f == "read" and op.outcome is EventType.OK:
-            begun[op.invoked] = _Begun(dict(settled), list(flying.values()), len(acknowledged))
+            begun[op.invoked] = _ReadStart(dict(settled), list(in_flight.values()), len(acknowledged))
 
 
 def change_of(op: Operation) -> Change | None:

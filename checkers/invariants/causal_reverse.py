@@ -5,10 +5,10 @@ read that has the second but not the first reverses it. Serializability alone pe
 time; it happens if transactions are ordered by clocks.
 
 Inserts are the `add`s of a set (`write`s in Jepsen's workload), which is read as a whole, or transactions that write a
-key once, read in groups (then only requested keys can be missing). An unknown insert is never missing, since it may not
-have happened; but if it is seen, everything that was acknowledged before it was sent must be seen too. An element that
-is added several times counts as acknowledged when the first add was, and as sent when the first was; removed ones are
-never missing.
+key once, read in groups (then only requested keys can be missing). An indeterminate insert is never missing, since it
+may not have happened; but if it is seen, everything that was acknowledged before it was sent must be seen too. An
+element that is added several times counts as acknowledged when the first add was, and as sent when the first was;
+removed ones are never missing.
 
 For each read it is enough to look at the one of its inserts that was sent last: the inserts acknowledged before that
 are a prefix of all inserts in the order of their acknowledgements, and the read must have the whole prefix. Counting
@@ -48,18 +48,18 @@ class CausalReverse:
         """Raises NotOfModel for a read that does not return a list, and for other transactions."""
         findings = Findings()
         live = [op for op in recording.history.operations if op.outcome is not EventType.FAIL]
-        judged = _judge_groups(transactions_of(live), findings)
+        checked = _check_groups(transactions_of(live), findings)
         for key, operations in by_key([op for op in live if op.f != "txn"]).items():
             budget.spend()
-            judged += _judge_set(key, operations, findings)
+            checked += _check_set(key, operations, findings)
         return findings.result(
-            self.name, PROMISE, operations=judged, unknown=None if judged else "no read saw any insert", reads=judged
+            self.name, PROMISE, operations=checked, unknown=None if checked else "no read saw any insert", reads=checked
         )
 
 
 @dataclass
 class _Inserts:
-    """Insert by insert: when it was first sent and first acknowledged (or PENDING), and by which operation."""
+    """The operations that first sent and first acknowledged each insert."""
 
     numbers: dict[Hashable, int] = field(default_factory=dict)
     sent: list[Operation] = field(default_factory=list)
@@ -75,7 +75,7 @@ class _Inserts:
             self.known[number] = op
 
     def known_at(self, removed: Iterable[Hashable]) -> NDArray[np.int64]:
-        """When each was acknowledged. Removed elements are never missing, and so count as not acknowledged."""
+        """Returns when each insert was acknowledged; PENDING for removed elements, which may be missing."""
         times = np.array([PENDING if op is None else op.returned for op in self.known], dtype=np.int64)
         times[[self.numbers[name] for name in removed if name in self.numbers]] = PENDING
         return times
@@ -84,7 +84,7 @@ class _Inserts:
 # Sets, read whole.
 
 
-def _judge_set(key: str | None, operations: Sequence[Operation], findings: Findings) -> int:
+def _check_set(key: str | None, operations: Sequence[Operation], findings: Findings) -> int:
     inserts = _Inserts()
     for op in operations:
         if op.f in INSERTS:
@@ -93,7 +93,7 @@ def _judge_set(key: str | None, operations: Sequence[Operation], findings: Findi
     sent = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
     known = inserts.known_at(removed)
     ordered = np.sort(known)
-    judged = 0
+    checked = 0
     for read in operations:
         if read.f != "read" or read.outcome is not EventType.OK or read.value is None:
             continue
@@ -101,16 +101,16 @@ def _judge_set(key: str | None, operations: Sequence[Operation], findings: Findi
             raise NotOfModel(read.invoked, f"a read shows a list of what was inserted, not {value(read.value)}")
         seen = _numbers(inserts.numbers, read.value)
         if len(seen):
-            judged += 1
+            checked += 1
             latest = int(seen[np.argmax(sent[seen])])
             if (known[seen] < sent[latest]).sum() < np.searchsorted(ordered, sent[latest]):
                 missed = np.setdiff1d(np.flatnonzero(known < sent[latest]), seen)
-                _reversed(findings, key, inserts, read, latest, int(missed[np.argmin(known[missed])]))
-    return judged
+                _report_reversal(findings, key, inserts, read, latest, int(missed[np.argmin(known[missed])]))
+    return checked
 
 
 def _numbers(numbers: Mapping[Hashable, int], elements: Sequence[Any]) -> NDArray[np.int64]:
-    """Of the elements that somebody inserted, each once."""
+    """Returns the distinct numbers of the elements that were actually inserted."""
     names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
     found = np.fromiter(map(numbers.get, names, repeat(UNHEARD)), np.int64, len(names))
     return np.unique(found[found != UNHEARD])
@@ -119,25 +119,25 @@ def _numbers(numbers: Mapping[Hashable, int], elements: Sequence[Any]) -> NDArra
 # Transactions, read in groups.
 
 
-def _judge_groups(transactions: Sequence[Operation], findings: Findings) -> int:
+def _check_groups(transactions: Sequence[Operation], findings: Findings) -> int:
     inserts = _Inserts()
     for op in transactions:
         for f, key, _ in op.value:
             if f == "w":
                 inserts.add(named(op, key), op)
-    judged = 0
+    checked = 0
     for read in transactions:
         if read.outcome is not EventType.OK:
             continue
-        asked = [(number, seen) for name, seen in _reads(read) if (number := inserts.numbers.get(name)) is not None]
-        seen = [number for number, what in asked if what is not None]
+        observed = [(number, seen) for name, seen in _reads(read) if (number := inserts.numbers.get(name)) is not None]
+        seen = [number for number, what in observed if what is not None]
         if seen:
-            judged += 1
+            checked += 1
             latest = max(seen, key=lambda number: inserts.sent[number].invoked)
-            missed = [number for number, what in asked if what is None and _before(inserts, number, latest)]
+            missed = [number for number, what in observed if what is None and _before(inserts, number, latest)]
             if missed:
-                _reversed(findings, read.key, inserts, read, latest, missed[0])
-    return judged
+                _report_reversal(findings, read.key, inserts, read, latest, missed[0])
+    return checked
 
 
 def _reads(op: Operation) -> list[tuple[Hashable, Any]]:
@@ -150,10 +150,10 @@ def _before(inserts: _Inserts, one: int, other: int) -> bool:
     return known is not None and known.returned < inserts.sent[other].invoked
 
 
-def _reversed(
+def _report_reversal(
     findings: Findings, key: str | None, inserts: _Inserts, read: Operation, latest: int, missed: int
 ) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         first, second = inserts.known[missed], inserts.sent[latest]
         assert first is not None
         text = (
@@ -163,7 +163,7 @@ def _reversed(
         )
         return text, (first, second, read)
 
-    findings.add("causal-reverse", tell, key=key)
+    findings.add("causal-reverse", describe, key=key)
 
 
 def _what(op: Operation) -> str:

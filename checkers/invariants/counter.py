@@ -1,14 +1,15 @@
 """Counter: a read is between the lowest and the highest value that the counter can have had.
 
 For a read from event i to event r, every add that was acknowledged before i counts. Each other add that was invoked
-before r and did not certainly fail may count or not: it was under way, or its answer never came, and then it may count
+before r and did not certainly fail may count or not: it was under way, or it got no response, and then it may count
 late or never. So with a(i) the sum of the additions acknowledged before i, A(r) the sum of those invoked before r, and
 s(i), S(r) the same for subtractions (which are negative):
 
     a(i) + S(r)  <=  what is read  <=  A(r) + s(i)
 
 Both ends are sums that only grow with the history, so one pass is enough. Each read has its own bounds: whether two
-reads contradict each other (one includes an unknown add, a later one does not) is for the linearizability checker.
+reads contradict each other (one includes an indeterminate add, a later one does not) is for the linearizability
+checker.
 """
 
 from __future__ import annotations
@@ -39,18 +40,16 @@ class Bounds(NamedTuple):
 
 @dataclass(frozen=True)
 class CounterBounds:
-    """`initial`: the counter's first value."""
-
     initial: int = 0
     name: str = "counter-bounds"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        judged, widest = 0, 0
+        checked, widest = 0, 0
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
             for bound in bounds(operations, self.initial):
-                judged += 1
+                checked += 1
                 widest = max(widest, bound.most - bound.least)
                 seen = bound.read.value
                 if type(seen) is not int or not bound.least <= seen <= bound.most:
@@ -58,19 +57,19 @@ class CounterBounds:
         return findings.result(
             self.name,
             PROMISE,
-            operations=judged,
-            unknown=None if judged else "no counter was read",
-            reads=judged,
+            operations=checked,
+            unknown=None if checked else "no counter was read",
+            reads=checked,
             widest_bounds=widest,
         )
 
 
 def bounds(operations: Iterable[Operation], initial: int) -> list[Bounds]:
-    """The bounds of each answered read, in the order of the answers."""
+    """The bounds of each completed read, in the order of the responses."""
     up_sent = up_known = down_sent = down_known = 0
     before: dict[int, tuple[int, int]] = {}
     found = []
-    for _, returned, op in _moments(operations):
+    for _, returned, op in _endpoints(operations):
         if op.f == "add":
             up, down = max(op.value, 0), min(op.value, 0)
             if returned:
@@ -85,32 +84,32 @@ def bounds(operations: Iterable[Operation], initial: int) -> list[Bounds]:
     return found
 
 
-def _moments(operations: Iterable[Operation]) -> list[tuple[int, bool, Operation]]:
-    """What was invoked and what was acknowledged, in the order of events."""
-    moments = []
+def _endpoints(operations: Iterable[Operation]) -> list[tuple[int, bool, Operation]]:
+    """Returns the invocations and acknowledgements in history order."""
+    endpoints = []
     for op in operations:
         if op.outcome is EventType.FAIL or op.f not in ("add", "read"):
             continue
         if op.outcome is EventType.OK:
-            moments.append((op.returned, True, op))
+            endpoints.append((op.returned, True, op))
         elif op.f == "read":
             continue
-        moments.append((op.invoked, False, op))
-    moments.sort(key=lambda moment: moment[0])
-    return moments
+        endpoints.append((op.invoked, False, op))
+    endpoints.sort(key=lambda endpoint: endpoint[0])
+    return endpoints
 
 
 def _out_of_bounds(findings: Findings, key: str | None, bound: Bounds, operations: Sequence[Operation]) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         read = bound.read
         text = (
             f"process {read.process} read {value(read.value)} {at(answered_ns(read))}, where the adds acknowledged "
             f"before it began, and those that may have counted by its end, leave {bound.least:,} to {bound.most:,}"
         )
-        return text, [read, *_grounds(bound, operations)]
+        return text, [read, *_counterexample(bound, operations)]
 
     details = {"read": bound.read.value, "least": bound.least, "most": bound.most}
-    findings.add(_kind(bound), tell, key=key, **details)
+    findings.add(_kind(bound), describe, key=key, **details)
 
 
 def _kind(bound: Bounds) -> str:
@@ -119,9 +118,10 @@ def _kind(bound: Bounds) -> str:
     return "counter-too-low" if bound.read.value < bound.least else "counter-too-high"
 
 
-def _grounds(bound: Bounds, operations: Sequence[Operation]) -> list[Operation]:
-    """The adds that contradict the read: the smallest number of acknowledged ones that take the counter past it,
-    against everything that may have brought it back. None if they are too many to show."""
+def _counterexample(bound: Bounds, operations: Sequence[Operation]) -> list[Operation]:
+    """Returns the fewest acknowledged adds that take the counter past the read, plus all adds that may have brought it
+    back. Returns nothing if they are too many to show.
+    """
     read, kind = bound.read, _kind(bound)
     if kind == "not-a-number":
         return []

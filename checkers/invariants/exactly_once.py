@@ -1,16 +1,16 @@
 """Exactly once: a request that is sent several times takes effect once, and one that was acknowledged does take effect.
 
-Operations with the same value are attempts at one request: the same client again after a lost answer, or others on its
-behalf. Reads list the requests in the order in which they took effect, as many times as they did. Then
+Operations with the same value are attempts at one request: the same client again after a lost response, or others on
+its behalf. Reads list the requests in the order in which they took effect, as many times as they did. Then
 
 - **twice**: a read has a request more than once;
-- **answered differently**: two attempts were acknowledged with different answers (or at different log indexes), though
-  there was only one effect;
+- **answered differently**: two attempts were acknowledged with different responses (or at different log indexes),
+  though there was only one effect;
 - **lost**: a request was acknowledged, and neither a read that began afterwards has it, nor any that ended later;
 - **never sent**: a read has a request that nobody had sent by then, or whose attempts all certainly failed.
 
 If a read misses a request at first and a later one has it, that is a question of how fresh reads are, not of how often
-a request took effect; it is counted as stale and judged elsewhere.
+a request took effect; it is counted as stale and checked elsewhere.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ from raftstorm.checkers.linearizability.words import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "A request that is sent several times takes effect once, and its answers agree."
+PROMISE: Final = "A request that is sent several times takes effect once, and its responses agree."
 
 
 @dataclass(frozen=True)
 class ExactlyOnce:
-    """`request`: the f of the operations that are requests; `read`: of those that list them."""
+    """Checks the operations named `request` against the lists that the operations named `read` return."""
 
     request: str = "send"
     read: str = "read"
@@ -50,25 +50,25 @@ class ExactlyOnce:
         tally = Counter[str]()
         for key, operations in by_key(recording.history.operations).items():
             own = [renamed for op in operations if (renamed := self._renamed(op)) is not None]
-            _Requests(key, own, findings, tally).judge(budget)
+            _Requests(key, own, findings, tally).check(budget)
         return findings.result(
             self.name,
             PROMISE,
             operations=tally["attempts"],
-            unknown=_unknown(tally),
+            unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("requests", "retried", "attempts", "reads", "stale")},
         )
 
     def _renamed(self, op: Operation) -> Operation | None:
-        """For these reads, requests are what additions are for those of a set."""
+        """Presents requests as adds to a set, so that the set analysis applies."""
         if op.f == self.read:
             return op if op.f == "read" else msgspec.structs.replace(op, f="read")
         return msgspec.structs.replace(op, f="add", value=op.invoke.value) if op.f == self.request else None
 
 
-def _unknown(tally: Counter[str]) -> str | None:
+def _unknown_reason(tally: Counter[str]) -> str | None:
     if not tally["reads"]:
-        return "nothing tells which requests took effect: there are no reads"
+        return "there are no reads to show which requests took effect"
     return None if tally["effective"] else "no request was acknowledged or seen"
 
 
@@ -85,12 +85,12 @@ class _Requests:
             if op.f == "add":
                 self._attempts.setdefault(canonical(op.value), []).append(op)
 
-    def judge(self, budget: Budget) -> None:
+    def check(self, budget: Budget) -> None:
         sightings = Sightings(self._operations, budget)
         outcomes = Outcomes(sightings)
         self._count(sightings, int(outcomes.stale.sum()))
         for attempts in self._attempts.values():
-            self._judge_answers(attempts)
+            self._check_answers(attempts)
         for read in sightings.repeated:
             self._twice(read)
         for element, read in sightings.unexpected.values():
@@ -107,28 +107,28 @@ class _Requests:
         self._tally["stale"] += stale
         self._tally["effective"] += int((sightings.known < PENDING).sum())
 
-    def _judge_answers(self, attempts: Iterable[Operation]) -> None:
+    def _check_answers(self, attempts: Iterable[Operation]) -> None:
         known = [op for op in attempts if op.outcome is EventType.OK]
         for op in known[1:]:
             if _differ(known[0], op):
                 self._answered_differently(known[0], op)
 
     def _answered_differently(self, one: Operation, other: Operation) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             text = (
-                f"the request {value(one.value)} was answered with {_answer(one)} to process {one.process} "
-                f"{at(answered_ns(one))}, and with {_answer(other)} to process {other.process} {at(answered_ns(other))}"
+                f"the request {value(one.value)} returned {_response(one)} to process {one.process} "
+                f"{at(answered_ns(one))}, and {_response(other)} to process {other.process} {at(answered_ns(other))}"
             )
             return text, (one, other)
 
-        self._findings.add("answered-differently", tell, key=self._key, request=one.value)
+        self._findings.add("answered-differently", describe, key=self._key, request=one.value)
 
     def _twice(self, read: Operation) -> None:
         counts = Counter(map(canonical, read.value))
         name, often = next((name, count) for name, count in counts.items() if count > 1)
         attempts = self._attempts.get(name, [])
 
-        def tell() -> Told:
+        def describe() -> Told:
             what = value(attempts[0].value) if attempts else value(str(name))
             text = (
                 f"the request {what} was sent {times(len(attempts))}, and took effect {times(often)}: so process "
@@ -136,20 +136,20 @@ class _Requests:
             )
             return text, (*attempts[:MOST_LISTED], read)
 
-        self._findings.add("took-effect-twice", tell, key=self._key)
+        self._findings.add("took-effect-twice", describe, key=self._key)
 
     def _never_sent(self, element: object, read: Operation) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             text = (
                 f"process {read.process} read {at(answered_ns(read))} that the request {value(element)} took effect, "
                 "which nobody had sent by then, or which had certainly failed"
             )
             return text, (read,)
 
-        self._findings.add("never-sent", tell, key=self._key, request=element)
+        self._findings.add("never-sent", describe, key=self._key, request=element)
 
     def _lost(self, attempts: list[Operation], read_at: int) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             read = next(op for op in self._operations if op.invoked == read_at)
             known = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
             how = f"was acknowledged to process {known[0].process} {at(answered_ns(known[0]))}" if known else "was seen"
@@ -159,7 +159,7 @@ class _Requests:
             )
             return text, (*known[:1], read)
 
-        self._findings.add("lost", tell, key=self._key, request=attempts[0].value)
+        self._findings.add("lost", describe, key=self._key, request=attempts[0].value)
 
 
 def _differ(one: Operation, other: Operation) -> bool:
@@ -169,7 +169,7 @@ def _differ(one: Operation, other: Operation) -> bool:
     return len(indexes) > 1 or canonical(one.completion.value) != canonical(other.completion.value)
 
 
-def _answer(op: Operation) -> str:
+def _response(op: Operation) -> str:
     assert op.completion is not None
     index = f" at log index {op.completion.log_index}" if op.completion.log_index is not None else ""
     return f"{value(op.completion.value)}{index}"

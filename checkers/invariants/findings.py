@@ -1,7 +1,6 @@
-"""What the checkers of this folder share: findings, of which only the first few are described.
+"""Collects the violations that an invariant checker finds.
 
-A broken system often fails a hundred thousand times, so only the first few findings of each kind are put into words;
-the others are counted.
+A broken system may fail a hundred thousand times, so only the first few findings of each kind are described.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ MOST_LISTED: Final = 20
 
 
 def answered_ns(op: Operation) -> int:
-    """When its answer came. Only for operations that have one."""
+    """Returns the completion time of an operation that has a completion."""
     assert op.completion is not None
     return op.completion.time
 
@@ -31,32 +30,30 @@ def times(count: int) -> str:
 
 
 def listing(values: Sequence[Any], most: int = 5) -> str:
-    """'1, 2, 3 and 40 more'"""
-    told = ", ".join(value(one) for one in values[:most])
-    return told if len(values) <= most else f"{told} and {len(values) - most:,} more"
+    """Formats values as '1, 2, 3 and 40 more'."""
+    text = ", ".join(value(one) for one in values[:most])
+    return text if len(values) <= most else f"{text} and {len(values) - most:,} more"
 
 
 Told = tuple[str, Iterable[Operation]]
-"""A contradiction in words, and the operations that contradict each other."""
+"""The text of a finding and the operations involved."""
 
 
 class Findings:
-    """The contradictions that a checker has found so far."""
-
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        self._told: list[Anomaly] = []
+        self._anomalies: list[Anomaly] = []
 
     def __bool__(self) -> bool:
         return bool(self.counts)
 
-    def add(self, kind: str, tell: Callable[[], Told], *, key: str | None = None, **details: Any) -> None:
-        """`tell` is called only if this finding will be described."""
+    def add(self, kind: str, describe: Callable[[], Told], *, key: str | None = None, **details: Any) -> None:
+        """Counts a finding. `describe` is called only if it is among the first of its kind."""
         self.counts[kind] += 1
         if self.counts[kind] <= MOST_TOLD:
-            text, operations = tell()
+            text, operations = describe()
             indexes = sorted({op.invoked for op in operations})
-            self._told.append(Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details))
+            self._anomalies.append(Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details))
 
     def result(self, name: str, promise: str, *, operations: int, unknown: str | None = None, **details: Any) -> Result:
         """Invalid if something was found; otherwise unknown if there is a reason for it; otherwise valid."""
@@ -64,7 +61,7 @@ class Findings:
         return Result(
             checker=name,
             verdict=verdict,
-            anomalies=self._told,
+            anomalies=self._anomalies,
             reason=unknown if verdict is Verdict.UNKNOWN else None,
             operations=operations,
             details={"promise": promise, "findings": dict(self.counts), **details},

@@ -1,14 +1,11 @@
-"""How long leases last: nobody gets one before the last holder's time is over.
+"""Checks that a lease is not granted again before it has expired.
 
-Nobody knows exactly when a lock was granted, only that it was between the call and its answer. So a hold surely lasts
-from its call on for its time to live, less the part by which the fastest clock may run fast; and the next holder surely
-has the lock when its answer comes, or that of anybody who got it still later, as the tokens tell. If the second moment
-comes before the end of the first span, no order of events explains it, unless the first holder's token was used for a
-release that may have happened by then.
+A lock is granted between the invocation and the response, so it lasts at least until the invocation plus the time to
+live. The next holder has it by the time of its own response, or that of any later holder. If this is earlier, the lease
+ended early, unless a release with its token may have happened by then.
 
-The times are those of the harness's clock, which no fault moves. Faults of wall clocks are no excuse: a time to live is
-counted on a monotonic clock. If these run apart by more than nodes expect, nothing is certain, and whoever makes this
-checker must leave it out.
+Times come from the harness's clock, which faults do not touch. Wall-clock faults are no excuse, since a time to live
+runs on a monotonic clock. Do not use this checker if monotonic clocks drift more than the nodes allow for.
 """
 
 from __future__ import annotations
@@ -31,17 +28,17 @@ PROMISE: Final = "A lease lasts for its time, unless its holder releases it."
 
 
 class _Change(NamedTuple):
-    """One holder after another."""
+    """Two consecutive holders of a lease."""
 
     before: Operation
     after: Operation
     witness: Operation
-    """The first answer by which the second one had the lock: its own, or that of a later holder."""
+    """The first response by which the second one had the lock: its own, or that of a later holder."""
 
 
 @dataclass(frozen=True)
 class LeaseTimes:
-    """`lasts_s`: the shortest time that a lease may last, by a true clock."""
+    """Checks that every lease lasts at least `lasts_s` seconds of real time."""
 
     lasts_s: float
     name: str = "lease-times"
@@ -57,7 +54,7 @@ class LeaseTimes:
                 changes += 1
                 ended = (*releases.get(change.before.value, ()), *releases.get(None, ()))
                 if self._is_early(change, ended):
-                    self._tell(findings, key, change)
+                    self._report(findings, key, change)
         return findings.result(self.name, PROMISE, operations=changes, lasts_s=self.lasts_s)
 
     def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
@@ -65,10 +62,10 @@ class LeaseTimes:
         held_ns = had_ns - change.before.invoke.time
         return held_ns < self.lasts_s * 1e9 and all(release.invoke.time > had_ns for release in releases)
 
-    def _tell(self, findings: Findings, key: str | None, change: _Change) -> None:
+    def _report(self, findings: Findings, key: str | None, change: _Change) -> None:
         before, after, witness = change
 
-        def tell() -> Told:
+        def describe() -> Told:
             text = (
                 f"process {before.process} asked for the lock {at(before.invoke.time)} and was given it with the token "
                 f"{value(before.value)}, and by {answered_ns(witness) / 1e9:.3f} s process {after.process} had it with "
@@ -77,11 +74,11 @@ class LeaseTimes:
             )
             return text, (before, after, witness)
 
-        findings.add("lease-ended-early", tell, key=key, tokens=[before.value, after.value])
+        findings.add("lease-ended-early", describe, key=key, tokens=[before.value, after.value])
 
 
 def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
-    """From the newest to the oldest."""
+    """Yields the changes of holder, newest first."""
     given = [op for op in operations if op.f == "acquire" and op.outcome is EventType.OK and type(op.value) is int]
     given.sort(key=lambda op: op.value, reverse=True)
     later: tuple[Operation, Operation] | None = None
@@ -94,7 +91,7 @@ def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
 
 
 def _releases(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:
-    """Those that may have happened, by token; under None those without one, which may have ended any hold."""
+    """Groups the releases that may have happened by token. Those without one may have ended any hold."""
     found: dict[int | None, list[Operation]] = defaultdict(list)
     for op in operations:
         if op.f == "release" and op.outcome is not EventType.FAIL:

@@ -1,11 +1,11 @@
-"""Bank, for a history about which nothing else is known: only what clients moved between accounts, and what they read.
+"""Checks a bank history from a file, whose initial balances may be unknown.
 
 A transfer does not change the total. So every read has the same total, whatever the accounts had at first, and two
 reads with different totals contradict each other. If the initial balances of all accounts are known, a read must also
 be the result of some of the transfers (subset.py): of those that did not fail, and had been invoked before the read
-ended. That is the promise of snapshot isolation, which permits old states. The initial balances are given, or are those
-that were read before the first transfer was invoked. The search for one read is bounded, and a read for which it gives
-up proves nothing.
+ended. That is the guarantee of snapshot isolation, which permits old states. The initial balances are given, or are
+those that were read before the first transfer was invoked. The search for one read is bounded, and a read for which it
+gives up proves nothing.
 
 An account that a read does not list is empty: some systems delete such accounts.
 """
@@ -34,14 +34,14 @@ MOST_STEPS: Final = 5_000
 
 
 def accept_initial(initial: Any) -> None:
-    """Raises ValueError for a value with which no bank begins."""
-    if initial is not None and not _is_whole(initial) and _balances(initial) is None:
+    """Raises ValueError unless the value is null, a total, or a balance for each account."""
+    if initial is not None and not _is_integer(initial) and _balances(initial) is None:
         raise ValueError('the total of all accounts, such as 100, or what each holds, such as {"0": 100, "1": 0}')
 
 
 @dataclass(frozen=True)
 class LoneBank:
-    """`initial`: the total of all accounts, or what each holds; None: not known."""
+    """Checks a bank whose `initial` value is the total, the balances, or None if unknown."""
 
     initial: Any = None
     negative_allowed: bool = False
@@ -51,18 +51,18 @@ class LoneBank:
         """Raises NotOfModel for an invalid transfer, and for a read of anything but whole numbers."""
         findings, tally = Findings(), Counter[str]()
         for key, operations in by_key(recording.history.operations).items():
-            _Judge(self, key, findings, tally).judge(operations, budget)
+            _BankCheck(self, key, findings, tally).check(operations, budget)
         below = "" if self.negative_allowed else " No account goes below zero."
         return findings.result(
             self.name,
-            f"Money is neither made nor lost: every read of all accounts has the same total.{below}",
+            f"Money is conserved: every read of all accounts has the same total.{below}",
             operations=tally["reads"],
-            unknown=_unknown(tally),
+            unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("reads", "transfers", "snapshots_explained", "snapshots_undecided")},
         )
 
 
-def _unknown(tally: Counter[str]) -> str | None:
+def _unknown_reason(tally: Counter[str]) -> str | None:
     if tally["transfers"] and not tally["reads"]:
         return "no bank was read"
     if tally["alone"]:
@@ -70,12 +70,12 @@ def _unknown(tally: Counter[str]) -> str | None:
     return None
 
 
-class _Judge:
-    """Judges one bank."""
+class _BankCheck:
+    """Checks one bank."""
 
     def __init__(self, rules: LoneBank, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules, self._key, self._findings, self._tally = rules, key, findings, tally
-        self._total: int | None = rules.initial if _is_whole(rules.initial) else None
+        self._total: int | None = rules.initial if _is_integer(rules.initial) else None
         self._total_of: list[Operation] = []
         """The read that showed the total, if it is not given."""
         self._initial = None if self._total is not None else _balances(rules.initial)
@@ -83,7 +83,7 @@ class _Judge:
         if self._initial is not None:
             self._total = sum(self._initial.values())
 
-    def judge(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def check(self, operations: Sequence[Operation], budget: Budget) -> None:
         transfers = [op for op in operations if op.f == "transfer" and _is_transfer(op)]
         begun = [op for op in transfers if op.outcome is not EventType.FAIL]
         reads = [op for op in operations if op.f == "read" and op.outcome is EventType.OK and _is_read(op)]
@@ -91,21 +91,21 @@ class _Judge:
         self._tally["transfers"] += sum(op.outcome is EventType.OK for op in begun)
         self._tally["reads"] += len(reads)
         self._tally["alone"] += len(reads) == 1 and self._total is None
-        moments = [op.invoked for op in begun]
+        endpoints = [op.invoked for op in begun]
         for number, read in enumerate(reads):
             if number % 256 == 0:
                 budget.spend()
             balances = _balances(read.value)
             if balances is None:
                 self._add("not-balances", read, "not a number for every account")
-            elif self._is_whole(read, balances):
-                count = bisect(moments, read.returned)
+            elif self._check_read(read, balances):
+                count = bisect(endpoints, read.returned)
                 self._tally["snapshots_undecided"] += count > MOST_TRANSFERS
                 if count <= MOST_TRANSFERS:
                     self._explain(read, balances, begun[:count])
 
-    def _is_whole(self, read: Operation, balances: Balances) -> bool:
-        """Whether the sum and the signs are correct; otherwise reports it."""
+    def _check_read(self, read: Operation, balances: Balances) -> bool:
+        """Checks a read's total and signs, and reports it if they are wrong."""
         total = sum(balances.values())
         if self._total is None:
             self._total, self._total_of = total, [read]
@@ -119,7 +119,7 @@ class _Judge:
         return True
 
     def _explain(self, read: Operation, balances: Balances, begun: Sequence[Operation]) -> None:
-        """`begun`: the transfers that it may include."""
+        """Checks that some subset of the `begun` transfers produces the balances."""
         if self._initial is None and not begun:
             self._initial, self._initial_of = balances, [read]
         if self._initial is None:
@@ -127,27 +127,29 @@ class _Judge:
         explained = _explained(self._initial, balances, begun)
         self._tally["snapshots_undecided" if explained is None else "snapshots_explained"] += explained is not False
         if explained is False:
-            words = f"no choice of the {len(begun):,} transfers begun by then makes that of {value(self._initial)}"
-            self._add("no-snapshot", read, words, self._initial_of, begun if len(begun) < MOST_LISTED else ())
+            problem = (
+                f"no choice of the {len(begun):,} transfers invoked by then leads to that from {value(self._initial)}"
+            )
+            self._add("no-snapshot", read, problem, self._initial_of, begun if len(begun) < MOST_LISTED else ())
 
     def _add(
         self,
         kind: str,
         read: Operation,
-        words: str,
+        problem: str,
         shown_by: Sequence[Operation] = (),
         more: Sequence[Operation] = (),
     ) -> None:
-        def tell() -> Told:
-            text = f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: {words}"
+        def describe() -> Told:
+            text = f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: {problem}"
             shown = [f", which process {op.process} had read {at(answered_ns(op))}" for op in shown_by]
             return "".join([text, *shown]), (*shown_by, *more, read)
 
-        self._findings.add(kind, tell, key=self._key)
+        self._findings.add(kind, describe, key=self._key)
 
 
 def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]) -> bool | None:
-    """Whether some of the transfers lead from the one to the other; None: not decided."""
+    """Returns whether some subset of the transfers produces the balances, or None if the search gave up."""
     changes = [change for op in begun if (change := change_of(op)) is not None]
     moved = {each: balances.get(each, 0) - initial.get(each, 0) for each in [*initial, *balances]}
     try:
@@ -158,7 +160,7 @@ def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]
 
 def _is_transfer(op: Operation) -> bool:
     what = op.invoke.value
-    if isinstance(what, dict) and {"from", "to", "amount"} <= what.keys() and _is_whole(what["amount"]):
+    if isinstance(what, dict) and {"from", "to", "amount"} <= what.keys() and _is_integer(what["amount"]):
         return True
     raise NotOfModel(op.invoked, 'a transfer is {"from": account, "to": account, "amount": a whole number}')
 
@@ -166,13 +168,13 @@ def _is_transfer(op: Operation) -> bool:
 def _is_read(op: Operation) -> bool:
     if isinstance(op.value, dict) and not any(type(balance) is float for balance in op.value.values()):
         return True
-    raise NotOfModel(op.invoked, "a read of a bank shows what each account holds, in whole numbers")
+    raise NotOfModel(op.invoked, "a read of a bank must return an integer balance for each account")
 
 
-def _is_whole(number: Any) -> bool:
+def _is_integer(number: Any) -> bool:
     return type(number) is int
 
 
 def _balances(shown: Any) -> Balances | None:
-    """None unless it has whole numbers by account."""
-    return dict(shown) if isinstance(shown, dict) and all(map(_is_whole, shown.values())) else None
+    """Returns the value if it maps accounts to integers, otherwise None."""
+    return dict(shown) if isinstance(shown, dict) and all(map(_is_integer, shown.values())) else None

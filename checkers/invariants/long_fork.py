@@ -7,7 +7,7 @@ With more reads, of overlapping groups of keys, the same contradiction can invol
 the same graph (snapshots.py), so all are found, in time nearly proportional to the length of the history.
 
 Keys that were inserted more than once (attempts that certainly failed do not count) prove nothing here and make the
-answer unknown. What a transaction reads from a key that it writes itself is ignored. A value that nobody had inserted
+verdict unknown. What a transaction reads from a key that it writes itself is ignored. A value that nobody had inserted
 by then is reported as invented.
 """
 
@@ -53,7 +53,7 @@ class LongFork:
             self.name,
             PROMISE,
             operations=len(snapshots),
-            unknown=_unknown(len(snapshots), len(repeated)),
+            unknown=_unknown_reason(len(snapshots), len(repeated)),
             reads=len(snapshots),
             early_reads=sum(not any(snapshot.levels.values()) for snapshot in snapshots),
             late_reads=sum(all(snapshot.levels.values()) for snapshot in snapshots),
@@ -61,7 +61,7 @@ class LongFork:
         )
 
 
-def _unknown(reads: int, repeated: int) -> str | None:
+def _unknown_reason(reads: int, repeated: int) -> str | None:
     if repeated:
         return f"{repeated:,} keys were inserted more than once"
     return None if reads else "no transaction read several keys"
@@ -101,24 +101,24 @@ def _was_inserted(insert: Operation | None, key: Any, seen: Any, read: Operation
 
 
 def _invented(findings: Findings, read: Operation, key: Any, seen: Any) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         text = (
             f"process {read.process} read {value(seen)} from {value(key)} {at(answered_ns(read))}, which nobody had "
             "inserted there by then"
         )
         return text, (read,)
 
-    findings.add("invented-value", tell, key=str(key))
+    findings.add("invented-value", describe, key=str(key))
 
 
 def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         pairs = list(zip(cycle, [*cycle[1:], cycle[0]], strict=True))
         names = [name for one, other in pairs if (name := moved(one, other)) is not None]
         text = "no order of the inserts explains these reads: " + "; ".join(_before(*pair) for pair in pairs)
         return text, [*(snapshot.read for snapshot in cycle), *(inserts[name] for name in names)]
 
-    findings.add("long-fork", tell)
+    findings.add("long-fork", describe)
 
 
 def _before(one: Snapshot, other: Snapshot) -> str:

@@ -1,15 +1,15 @@
 """Monotonic: numbers that only grow never fall in reads.
 
 For each key, a read that saw a smaller number came before one that saw a greater. Together with the order in which
-reads began and were answered (`order="real-time"`: the promise of linearizable reads), or with each process's own order
-(`order="process"`: the promise of monotonic reads), there must be no cycle. A transaction that reads several keys is
+reads began and completed (`order="real-time"`: the guarantee of linearizable reads), or with each process's own order
+(`order="process"`: the guarantee of monotonic reads), there must be no cycle. A transaction that reads several keys is
 one read: two transactions that each saw one key further than the other did are a cycle by themselves. That is exact:
 without a cycle, there is an order of all reads in which every key grows.
 
 Null is a key that nobody has written, and less than every number. Several keys can also be read by a `read` that
 returns {key: number}, as in Jepsen's workload, where an `inc` returns the new value of its key in the same way, which
-counts as seen. Other writes are ignored, so this judges counters that are only incremented, sequence numbers,
-revisions, clocks: whatever the system promises never to take back.
+counts as seen. Other writes are ignored, so this checks counters that are only incremented, sequence numbers,
+revisions, clocks: whatever the system guarantees never to take back.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from raftstorm.checkers.invariants.snapshots import Order, Snapshot, moved
 from raftstorm.checkers.linearizability.words import at, value
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "A number that only grows is never read to fall."
+PROMISE: Final = "No read sees an increasing number decrease."
 NOTHING: Final = float("-inf")
 
 
 @dataclass(frozen=True)
 class Monotonic:
-    """`order`: which of two reads of the same keys comes first."""
+    """Checks that values never decrease, either in real-time order or in each process's own order."""
 
     order: Literal["real-time", "process"] = "real-time"
     name: str = "monotonic"
@@ -45,7 +45,7 @@ class Monotonic:
         transactions_of(done)
         seen = [Snapshot(op, _levels(op)) for op in done]
         snapshots = [one for one in seen if one.levels and all(map(_is_number, one.levels.values()))]
-        odd = sum(bool(one.levels) for one in seen) - len(snapshots)
+        non_numeric = sum(bool(one.levels) for one in seen) - len(snapshots)
         budget.spend()
         order = Order(snapshots)
         (order.add_real_time if self.order == "real-time" else order.add_processes)()
@@ -53,18 +53,22 @@ class Monotonic:
         for cycle in order.cycles():
             _fell(findings, cycle)
         return findings.result(
-            self.name, PROMISE, operations=len(snapshots), unknown=_unknown(len(snapshots), odd), reads=len(snapshots)
+            self.name,
+            PROMISE,
+            operations=len(snapshots),
+            unknown=_unknown_reason(len(snapshots), non_numeric),
+            reads=len(snapshots),
         )
 
 
-def _unknown(reads: int, odd: int) -> str | None:
-    if odd:
-        return f"{odd:,} reads saw something other than numbers"
+def _unknown_reason(reads: int, non_numeric: int) -> str | None:
+    if non_numeric:
+        return f"{non_numeric:,} reads saw something other than numbers"
     return None if reads else "nothing was read"
 
 
 def _levels(op: Operation) -> dict[Any, Any]:
-    """How far an operation saw each key."""
+    """Returns the number that an operation saw for each key."""
     if op.f in (*READS, "inc") and isinstance(op.value, dict):
         return {named(op, key): NOTHING if seen is None else seen for key, seen in op.value.items()}
     if op.f in READS:
@@ -79,16 +83,16 @@ def _is_number(level: Any) -> bool:
 
 
 def _fell(findings: Findings, cycle: list[Snapshot]) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         pairs = zip(cycle, [*cycle[1:], cycle[0]], strict=True)
         text = "no order of these reads lets every number grow: " + "; ".join(_before(*pair) for pair in pairs)
         return text, [snapshot.read for snapshot in cycle]
 
-    findings.add("fell" if len(cycle) == 2 else "cycle", tell, key=cycle[0].read.key)
+    findings.add("fell" if len(cycle) == 2 else "cycle", describe, key=cycle[0].read.key)
 
 
 def _before(one: Snapshot, other: Snapshot) -> str:
-    """Why the first must come before the second."""
+    """Explains why the first read must precede the second."""
     name = moved(one, other)
     first, second = one.read, other.read
     if name is None:

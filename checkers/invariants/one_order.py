@@ -1,9 +1,9 @@
-"""One order for everybody: reads of a log list what was sent, from the beginning, in the order in which it took effect.
+"""Checks that all reads of a log agree on one order, which respects real time.
 
-- **orders differ**: of two reads, neither is the beginning of the other. So each is compared with the longest.
-- **reordered**: something was acknowledged before something else was first sent, and comes after it in a read.
+- **orders differ**: neither of two reads is a prefix of the other. Each read is compared with the longest.
+- **reordered**: a message appears after one that was sent only after it had been acknowledged.
 
-Whether anything is missing at the end, or there twice, `ExactlyOnce` judges.
+`ExactlyOnce` checks for lost and duplicated messages.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from raftstorm.checkers.linearizability.words import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Everybody reads the same in the same order, and what was acknowledged first comes first."
+PROMISE: Final = "All readers see the same messages in the same order, which respects real time."
 
 
 @dataclass
 class _Sent:
-    """The sends of one thing, and between which events it took effect if it did."""
+    """The sends of one message, and the events between which it took effect."""
 
     first: int = PENDING
     known: int = PENDING
@@ -36,7 +36,7 @@ class _Sent:
 
 @dataclass(frozen=True)
 class OneOrder:
-    """`request`: the f of the operations that add something; `read`: of those that list everything."""
+    """Checks the operations named `request` against the lists that the operations named `read` return."""
 
     request: str = "send"
     read: str = "read"
@@ -56,7 +56,7 @@ class OneOrder:
                 budget.spend()
                 if op is not longest:
                     _compare(key, op, longest, order, findings)
-            _judge_times(key, longest, order, self._sent(operations), findings)
+            _check_times(key, longest, order, self._sent(operations), findings)
         unknown = None if read_all else "nothing was read"
         return findings.result(self.name, PROMISE, operations=read_all, unknown=unknown)
 
@@ -75,26 +75,27 @@ def _compare(key: str | None, op: Operation, longest: Operation, order: list[Has
     own = [canonical(one) for one in op.value]
     if own == order[: len(own)]:
         return
-    place = next(place for place, (one, other) in enumerate(zip(own, order, strict=False)) if one != other)
+    position = next(position for position, (one, other) in enumerate(zip(own, order, strict=False)) if one != other)
 
-    def tell() -> Told:
+    def describe() -> Told:
         text = (
-            f"in place {place + 1}, process {op.process} read {value(op.value[place])} {at(answered_ns(op))}, and "
-            f"process {longest.process} read {value(longest.value[place])} {at(answered_ns(longest))}"
+            f"at position {position + 1}, process {op.process} read {value(op.value[position])} "
+            f"{at(answered_ns(op))}, and "
+            f"process {longest.process} read {value(longest.value[position])} {at(answered_ns(longest))}"
         )
         return text, (op, longest)
 
-    findings.add("orders-differ", tell, key=key)
+    findings.add("orders-differ", describe, key=key)
 
 
-def _judge_times(
+def _check_times(
     key: str | None, read: Operation, order: list[Hashable], sent: Mapping[Hashable, _Sent], findings: Findings
 ) -> None:
-    """From the end: whatever comes later must not have been acknowledged before this was sent."""
+    """Scans backwards for a later message that was acknowledged before an earlier one was sent."""
     earliest: _Sent | None = None
     for name in reversed(order):
         one = sent.get(name)
-        if one is None:  # which is judged elsewhere
+        if one is None:  # which is checked elsewhere
             continue
         if earliest is not None and earliest.known < one.first:
             _reordered(key, read, earliest, one, findings)
@@ -103,17 +104,17 @@ def _judge_times(
 
 
 def _reordered(key: str | None, read: Operation, late: _Sent, early: _Sent, findings: Findings) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         acknowledged = next(op for op in late.sends if op.outcome is EventType.OK and op.returned == late.known)
         first = next(op for op in early.sends if op.invoked == early.first)
         text = (
-            f"{_thing(acknowledged)} was acknowledged {at(answered_ns(acknowledged))}, before {_thing(first)} was sent "
-            f"{at(first.invoke.time)}, and yet comes after it"
+            f"{_message(acknowledged)} was acknowledged {at(answered_ns(acknowledged))}, "
+            f"before {_message(first)} was sent {at(first.invoke.time)}, and yet comes after it"
         )
         return text, (acknowledged, first, read)
 
-    findings.add("reordered", tell, key=key)
+    findings.add("reordered", describe, key=key)
 
 
-def _thing(op: Operation) -> Any:
+def _message(op: Operation) -> Any:
     return value(op.invoke.value)

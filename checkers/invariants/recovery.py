@@ -1,12 +1,12 @@
-"""How soon the system served again after the end of a fault.
+"""Measures the recovery time after each fault.
 
-For each fault there are three times, counted from the nemesis event that confirms its end (or, if it was not lifted by
-itself, the healing of everything): to the first answer, to the first answer to a write, and to the first second of
-normal throughput. Normal is at least half of the median of the calm seconds: those without any fault in force in which
-there were operations. Only answers that were recorded after that event count.
+For each fault there are three times, counted from the nemesis event that confirms its end (or, if it was not healed by
+itself, the healing of everything): to the first response, to the first response to a write, and to the first second of
+normal throughput. Normal is at least half of the median of the calm seconds: those without any fault active in which
+there were operations. Only responses that were recorded after that event count.
 
-If another fault is in force meanwhile, the times reflect both. So they are listed with the other faults in force
-between the end and the first answers (including the one to a write); such times are not compared with a limit.
+If another fault is active meanwhile, the times reflect both. So they are listed with the other faults active
+between the end and the first responses (including the one to a write); such times are not compared with a limit.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ TIMES: Final = ("first_ok_ms", "first_write_ms", "normal_ms")
 
 @dataclass
 class Window:
-    """A fault that was in force, from its request to the event that confirms its end, if there is one."""
+    """A fault that was active, from its request to the event that confirms its end, if there is one."""
 
     fault: str
     kind: str
@@ -52,11 +52,11 @@ def windows(nemesis: Sequence[Event]) -> list[Window]:
             for window in found.values():
                 window.end = window.end or event
         elif event.fault is not None:
-            _place(event, event.fault, begun, found)
+            _update_window(event, event.fault, begun, found)
     return list(found.values())
 
 
-def _place(event: Event, fault: str, begun: dict[str, int], found: dict[str, Window]) -> None:
+def _update_window(event: Event, fault: str, begun: dict[str, int], found: dict[str, Window]) -> None:
     action = event.value.get("action") if isinstance(event.value, dict) else None
     if event.type is EventType.INVOKE:
         if action == "begin":
@@ -71,7 +71,7 @@ def _place(event: Event, fault: str, begun: dict[str, int], found: dict[str, Win
 
 
 class Recovery:
-    """Over all operations of a run."""
+    """Computes recovery times from all operations of a run."""
 
     def __init__(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> None:
         self.windows = windows(nemesis)
@@ -103,8 +103,8 @@ class Recovery:
         """The median of served operations in calm seconds of the main phase, which ends with the healing."""
         healed = [event.time for event in nemesis if event.f == HEAL and event.type is EventType.INVOKE]
         seconds = min([self.last_calls_ns[0], *healed]) // NS
-        asked = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
-        calm = asked > 0
+        requests = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
+        calm = requests > 0
         for window in self.windows:
             calm[window.begin_ns // NS : min(window.end_ns // NS + 1, seconds)] = False
         return float(np.median(_per_second(self._times, seconds)[calm])) if calm.any() else None
@@ -120,8 +120,8 @@ class Recovery:
         row["lifted_s"] = round(window.end.time / NS, 3)
         times_ns = dict(zip(TIMES, self._times_after(window.end), strict=True))
         row |= {name: None if time_ns is None else round(time_ns / 1e6, 1) for name, time_ns in times_ns.items()}
-        answers = [time_ns for name, time_ns in times_ns.items() if name != "normal_ms" and time_ns is not None]
-        until_ns = window.end.time + max(answers, default=0)
+        responses = [time_ns for name, time_ns in times_ns.items() if name != "normal_ms" and time_ns is not None]
+        until_ns = window.end.time + max(responses, default=0)
         row["meanwhile"] = [
             other.fault
             for other in self.windows
@@ -130,12 +130,12 @@ class Recovery:
         return row
 
     def _times_after(self, end: Event) -> tuple[int | None, int | None, int | None]:
-        """To the first answer, the first to a write, and the first normal second, in nanoseconds."""
+        """Returns the nanoseconds until the first response, the first write, and normal throughput."""
         first = int(np.searchsorted(self._indexes, end.index))
         write = int(np.searchsorted(self._writes, first))
-        answer_ns = int(self._times[first]) - end.time if first < len(self._times) else None
+        response_ns = int(self._times[first]) - end.time if first < len(self._times) else None
         write_ns = int(self._times[self._writes[write]]) - end.time if write < len(self._writes) else None
-        return answer_ns, write_ns, self._normal_after(end.time, first)
+        return response_ns, write_ns, self._normal_after(end.time, first)
 
     def _normal_after(self, end_ns: int, first: int) -> int | None:
         if not self.normal:
@@ -143,8 +143,8 @@ class Recovery:
         at_once = int(np.searchsorted(self._times, end_ns + NS)) - first
         if at_once >= self._enough():
             return 0
-        place = int(np.searchsorted(self._normal_from, first))
-        return int(self._times[self._normal_from[place]]) - end_ns if place < len(self._normal_from) else None
+        position = int(np.searchsorted(self._normal_from, first))
+        return int(self._times[self._normal_from[position]]) - end_ns if position < len(self._normal_from) else None
 
 
 def _per_second(times: Times, seconds: int) -> Times:
@@ -153,17 +153,17 @@ def _per_second(times: Times, seconds: int) -> Times:
 
 
 def by_kind(rows: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """For each kind of fault: how many were lifted, and median and maximum of each time (null if there is none)."""
+    """Returns the number of healed faults of each kind, with the median and maximum of each recovery time."""
     kinds: dict[str, list[dict[str, Any]]] = {}
     for row in rows:
         if row["lifted_s"] is not None:
             kinds.setdefault(row["kind"], []).append(row)
     return [
-        {"kind": kind, "lifted": len(own)} | {name: _middle_and_worst([row[name] for row in own]) for name in TIMES}
+        {"kind": kind, "lifted": len(own)} | {name: _median_and_max([row[name] for row in own]) for name in TIMES}
         for kind, own in kinds.items()
     ]
 
 
-def _middle_and_worst(times_ms: Sequence[float | None]) -> dict[str, float] | None:
+def _median_and_max(times_ms: Sequence[float | None]) -> dict[str, float] | None:
     known = sorted(time_ms for time_ms in times_ms if time_ms is not None)
     return {"p50": known[len(known) // 2], "max": known[-1]} if known else None

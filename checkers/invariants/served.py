@@ -1,8 +1,9 @@
-"""How much of what clients asked for was answered, and the longest time in which nothing was.
+"""Measures the share of operations that were served, and the longest outage.
 
-An operation is *served* if it was ok, or was refused by the state of its object: "the lock is held" is an answer. A gap
-is a time in which some client waits and none is served. It begins when the last operation was served, or with the first
-call after that if nobody waited then, and ends when the next one is served, or otherwise when the last client gave up.
+An operation is *served* if it was ok, or was refused by the state of its object: "the lock is held" is a response. A
+gap is a time in which some client waits and none is served. It begins when the last operation was served, or with the
+first call after that if nobody waited then, and ends when the next one is served, or otherwise when the last client
+gave up.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ Times = NDArray[np.int64]
 ANSWERS: Final = frozenset(
     {"held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
 )
-"""Reasons of `fail` that count as answers."""
+"""Reasons of `fail` that count as responses."""
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
 MOST_STRETCHES: Final = 120
 NS: Final = 1_000_000_000
 
 
 class Gap(NamedTuple):
-    """In nanoseconds of run time."""
+    """An outage, in nanoseconds since the run began."""
 
     begin: int
     end: int
@@ -45,30 +46,29 @@ def is_served(op: Operation) -> bool:
 
 
 def is_write(op: Operation) -> bool:
-    """Whether it goes through the log, because it may change something."""
+    """Returns True if the operation may change state and therefore goes through the log."""
     if op.f == "txn":
         return any(step[0] != "r" for step in op.invoke.value or ())
     return op.f not in (*READS, "contains", "watch", "catch-up")
 
 
 def done_ns(op: Operation) -> int:
-    """When it was answered, or given up; if its end was never recorded, when it was called."""
+    """Returns the completion time, or the invocation time if there is no completion."""
     return op.invoke.time if op.completion is None else op.completion.time
 
 
 def width_s(end_ns: int) -> int:
-    """How many intervals of time get a share of their own: as many as a chart can show."""
+    """Returns the narrowest bucket width for which the whole run fits in a chart."""
     return next((width for width in WIDTHS_S if end_ns / NS / width <= MOST_STRETCHES), WIDTHS_S[-1])
 
 
 def served_row(name: str, operations: Sequence[Operation], width: int, end_ns: int) -> dict[str, Any]:
-    """How much of these operations was served: in total, in each interval of `width` seconds (null: nothing ended in
-    it), and the longest gap."""
+    """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap."""
     done = np.array([done_ns(op) for op in operations], dtype=np.int64)
     served = np.array([is_served(op) for op in operations], dtype=bool)
-    stretches = end_ns // (width * NS) + 1
-    ended = np.bincount(done // (width * NS), minlength=stretches)
-    good = np.bincount(done[served] // (width * NS), minlength=stretches)
+    buckets = end_ns // (width * NS) + 1
+    ended = np.bincount(done // (width * NS), minlength=buckets)
+    good = np.bincount(done[served] // (width * NS), minlength=buckets)
     gap = longest_gap(operations)
     return {
         "name": name,

@@ -1,18 +1,18 @@
-"""Sets, with each element followed through the whole history.
+"""Checks a set by following each element through the history, like Jepsen's set-full.
 
 An element is *known* once an add of it was acknowledged, or a read saw it. It is
 
 - **lost**: a read that began when it was known did not see it, and neither did any read that ended after that;
 - **stale**: a read that began when it was known did not see it, but a later one did. It was missing for at least the
-  time from when it was known to the last such read; if reads promise to be linearizable, that is a contradiction;
+  time from when it was known to the last such read; if reads guarantee to be linearizable, that is a contradiction;
 - **stable**: it was seen, and no read that began when it was known missed it;
 - **never read**: no read proves anything: none began after it was known, or its add was never acknowledged and no read
-  saw it, which is fine for an unknown add.
+  saw it, which is fine for an indeterminate add.
 
 A read may also see something **unexpected** (an element that nobody had added by then, or whose adds certainly failed),
 have an element **twice**, or bring a removed element **back**: it sees it although it began after the remove was
 acknowledged and no add can have come since. Removes may explain why an element is missing (sightings.py says exactly
-when). Each element is judged separately, by operations that complete before others begin: for elements without removes
+when). Each element is checked separately, by operations that complete before others begin: for elements without removes
 that is all that linearizability implies for them one by one.
 """
 
@@ -42,30 +42,29 @@ MOST_WORST: Final = 8
 
 @dataclass(frozen=True)
 class SetFull:
-    """`linearizable`: reads promise to include whatever was acknowledged before they began, so a stale one is
-    invalid."""
+    """Checks sets for lost and unexpected elements. If `linearizable`, stale reads are invalid too."""
 
     linearizable: bool = True
     name: str = "set-full"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
-        judged = 0
+        checked = 0
         for key, operations in by_key(recording.history.operations).items():
             sightings = Sightings(operations, budget)
-            judged += sightings.reads
+            checked += sightings.reads
             tally.count(key, sightings)
-            _Teller(findings, key, sightings).tell_all(self.linearizable)
+            _Reporter(findings, key, sightings).report_all(self.linearizable)
         return findings.result(
             self.name,
             PROMISE + (STRICT if self.linearizable else ""),
-            operations=judged,
-            unknown=_unknown(judged, tally),
+            operations=checked,
+            unknown=_unknown_reason(checked, tally),
             **tally.details(),
         )
 
 
-def _unknown(reads: int, tally: _Tally) -> str | None:
+def _unknown_reason(reads: int, tally: _Tally) -> str | None:
     if not reads:
         return "no set was read"
     if not tally.counts["stable"] + tally.counts["stale"] and tally.counts["elements"]:
@@ -74,7 +73,7 @@ def _unknown(reads: int, tally: _Tally) -> str | None:
 
 
 class Outcomes:
-    """For one set: the state of each element, as masks over their numbers."""
+    """Classifies the elements of one set, as masks over their numbers."""
 
     def __init__(self, sightings: Sightings) -> None:
         missing, seen = sightings.last_missing, sightings.last_seen
@@ -82,9 +81,9 @@ class Outcomes:
         self.stale = (missing != NEVER) & ~self.lost
         self.stable = (missing == NEVER) & (seen != NEVER)
         self.never_read = ~(self.lost | self.stale | self.stable)
-        haunting = sightings.last_haunting
-        self.back = haunting != NEVER
-        self.back_for_good = self.back & (sightings.last_absent < haunting)
+        resurrected = sightings.last_resurrected
+        self.back = resurrected != NEVER
+        self.back_for_good = self.back & (sightings.last_absent < resurrected)
 
 
 class _Tally:
@@ -134,8 +133,8 @@ def _plain(element: Any) -> Any:
     return element if isinstance(element, int | float | str | None) else str(element)
 
 
-class _Teller:
-    """Puts one set's findings into words."""
+class _Reporter:
+    """Reports the findings for one set."""
 
     def __init__(self, findings: Findings, key: str | None, sightings: Sightings) -> None:
         self._findings = findings
@@ -144,7 +143,7 @@ class _Teller:
         self._outcomes = Outcomes(sightings)
         self._names = list(sightings.numbers)
 
-    def tell_all(self, linearizable: bool) -> None:
+    def report_all(self, linearizable: bool) -> None:
         for number in np.flatnonzero(self._outcomes.lost):
             self._absent("lost", int(number))
         for number in np.flatnonzero(self._outcomes.stale) if linearizable else ():
@@ -157,23 +156,22 @@ class _Teller:
             self._twice(read)
 
     def _absent(self, kind: str, number: int) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             read = self._read(int(self._of.last_missing[number]))
             known = self._evidence(number, read)
-            text = (
-                f"{_evident(known, element)}, and process {read.process}'s read, which began {at(read.invoke.time)}, "
-            )
+            text = f"{_describe_evidence(known, element)}, "
+            text += f"and process {read.process}'s read, which began {at(read.invoke.time)}, "
             if kind == "lost":
                 return f"{text}did not see it, nor did any that ended later", (known, read)
             late_ms = (read.invoke.time - answered_ns(known)) / 1e6
             return f"{text}{late_ms:.1f} ms later, did not see it", (known, read)
 
         element = self._names[number]
-        self._findings.add(kind, tell, key=self._key, element=_plain(element))
+        self._findings.add(kind, describe, key=self._key, element=_plain(element))
 
     def _back(self, number: int) -> None:
-        def tell() -> Told:
-            read = self._read(int(self._of.last_haunting[number]))
+        def describe() -> Told:
+            read = self._read(int(self._of.last_resurrected[number]))
             gone = self._disappearance(number, read)
             how = "removed" if gone.f == "remove" else "read the set without"
             text = (
@@ -183,25 +181,25 @@ class _Teller:
             return text, (gone, read)
 
         element = self._names[number]
-        self._findings.add("removed-but-seen", tell, key=self._key, element=_plain(element))
+        self._findings.add("removed-but-seen", describe, key=self._key, element=_plain(element))
 
     def _unexpected(self, element: Any, read: Operation) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             text = (
                 f"process {read.process} saw {value(element)} {at(answered_ns(read))}, which nobody had added by then"
             )
             return text, (read,)
 
-        self._findings.add("unexpected", tell, key=self._key, element=element)
+        self._findings.add("unexpected", describe, key=self._key, element=element)
 
     def _twice(self, read: Operation) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             counts = Counter(map(canonical, read.value))
             name, often = counts.most_common(1)[0]
             text = f"process {read.process}'s read, answered {at(answered_ns(read))}, has {value(_plain(name))}"
             return f"{text} {times(often)}", (read,)
 
-        self._findings.add("duplicated", tell, key=self._key)
+        self._findings.add("duplicated", describe, key=self._key)
 
     # The operations that a finding rests on are looked up only for those that are described.
 
@@ -209,7 +207,7 @@ class _Teller:
         return next(op for op in self._of.operations if op.invoked == invoked)
 
     def _evidence(self, number: int, read: Operation) -> Operation:
-        """Why the element was known before the read began: the latest evidence, an add if there is a choice."""
+        """Returns the latest operation that proves the element existed before the read, preferring an add."""
         known = [op for op in self._before(read) if _has(op, self._names[number])]
         return max(known, key=lambda op: (self._of.removes or op.f == "add", op.invoked))
 
@@ -221,7 +219,7 @@ class _Teller:
         return [op for op in self._of.operations if op.returned < read.invoked and op.outcome is EventType.OK]
 
 
-def _evident(known: Operation, element: Any) -> str:
+def _describe_evidence(known: Operation, element: Any) -> str:
     if known.f == "add":
         add = f"process {known.process}'s add of {value(known.value)}"
         return f"{add} was acknowledged {at(answered_ns(known))}"
@@ -229,17 +227,25 @@ def _evident(known: Operation, element: Any) -> str:
 
 
 def _has(op: Operation, element: Any) -> bool:
-    """Whether its answer shows that the element was in the set."""
+    """Whether its response shows that the element was in the set."""
     if op.f == "read":
         return any(canonical(one) == element for one in op.value)
-    return op.f != "remove" and canonical(op.value[0] if op.f == "contains" else op.value) == element and _yes(op)
+    return (
+        op.f != "remove"
+        and canonical(op.value[0] if op.f == "contains" else op.value) == element
+        and _shows_presence(op)
+    )
 
 
 def _has_not(op: Operation, element: Any) -> bool:
     if op.f == "read":
         return not any(canonical(one) == element for one in op.value)
-    return op.f != "add" and canonical(op.value[0] if op.f == "contains" else op.value) == element and not _yes(op)
+    return (
+        op.f != "add"
+        and canonical(op.value[0] if op.f == "contains" else op.value) == element
+        and not _shows_presence(op)
+    )
 
 
-def _yes(op: Operation) -> bool:
+def _shows_presence(op: Operation) -> bool:
     return bool(op.value[1]) if op.f == "contains" else op.f == "add"

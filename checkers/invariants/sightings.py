@@ -1,8 +1,8 @@
-"""What a set's reads show about each of its elements, in one pass over the events.
+"""Tracks when each element of a set was seen or missed, in one pass over the events.
 
 There are two kinds of evidence that an element was in the set: an add that was acknowledged, or a read that saw it. A
 read that does not see it contradicts such evidence if the evidence was complete before the read began, and no remove
-can have come between. Such a remove was invoked before the read was answered, and was not acknowledged before the
+can have come between. Such a remove was invoked before the read completed, and was not acknowledged before the
 evidence began. It is enough to keep the evidence that began last, and the remove that was acknowledged last (an unknown
 one never is: it may still happen).
 
@@ -30,7 +30,7 @@ Numbers = NDArray[np.int64]
 Scope = slice | Numbers
 NEVER: Final = -1
 NOTHING: Final = -2
-"""Before everything, also before NEVER."""
+"""An index that sorts before all others, including NEVER."""
 NO_TIME: Final = -1
 
 
@@ -43,7 +43,7 @@ class _Open(NamedTuple):
 
 
 class Sightings:
-    """For one set. Public arrays hold event indexes for each element, or NEVER."""
+    """The observations of one set. Public arrays hold an event index for each element, or NEVER."""
 
     def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
         self.operations = [op for op in operations if op.outcome is not EventType.FAIL]
@@ -51,18 +51,18 @@ class Sightings:
         size = len(self.numbers)
         self.reads = 0
         self.known = np.full(size, PENDING)
-        """When it was first acknowledged or seen."""
+        """When each element was first acknowledged or seen."""
         self.known_ns = np.full(size, NO_TIME)
         self.last_seen = np.full(size, NEVER)
-        """The last answer that included it."""
+        """The last response that included each element."""
         self.last_seen_ns = np.full(size, NO_TIME)
         self.last_missing = np.full(size, NEVER)
-        """The last read that began when it was certainly there, and that did not see it."""
+        """The last read that began when the element was certainly there, and that did not see it."""
         self.last_missing_ns = np.full(size, NO_TIME)
         self.last_absent = np.full(size, NEVER)
-        """The last answer that did not include it. Kept only if something was removed."""
-        self.last_haunting = np.full(size, NEVER)
-        """The last read that began when it was certainly gone, and that saw it."""
+        """The last response that did not include it. Kept only if something was removed."""
+        self.last_resurrected = np.full(size, NEVER)
+        """The last read that began when the element was certainly gone, and that saw it."""
         self.unexpected: dict[Hashable, tuple[Any, Operation]] = {}
         """Elements that nobody had added by the end of the read that saw them: the value, and the first such read."""
         self.repeated: list[Operation] = []
@@ -75,40 +75,40 @@ class Sightings:
         self._sweep(budget)
 
     def _sweep(self, budget: Budget) -> None:
-        moments = [(op.invoked, False, op) for op in self.operations]
-        moments += [(op.returned, True, op) for op in self.operations if op.outcome is EventType.OK]
-        moments.sort(key=lambda moment: moment[0])
-        for place, (_, answered, op) in enumerate(moments):
-            if place % 1024 == 0:
+        endpoints = [(op.invoked, False, op) for op in self.operations]
+        endpoints += [(op.returned, True, op) for op in self.operations if op.outcome is EventType.OK]
+        endpoints.sort(key=lambda endpoint: endpoint[0])
+        for position, (_, completed, op) in enumerate(endpoints):
+            if position % 1024 == 0:
                 budget.spend()
             if op.f in ("add", "remove"):
-                (self._changed if answered else self._changes)(op)
+                (self._update_completed if completed else self._update_invoked)(op)
             elif op.outcome is EventType.OK:
-                (self._answered if answered else self._began)(op)
+                (self._read_completed if completed else self._read_invoked)(op)
 
     # Adds and removes.
 
-    def _changes(self, op: Operation) -> None:
+    def _update_invoked(self, op: Operation) -> None:
         number = self.numbers[canonical(op.value)]
         until = self._added_until if op.f == "add" else self._removed_until
         until[number] = max(until[number], op.returned)
         self._started = max(self._started, number + 1)
 
-    def _changed(self, op: Operation) -> None:
+    def _update_completed(self, op: Operation) -> None:
         number = self.numbers[canonical(op.value)]
         since = self._present_since if op.f == "add" else self._absent_since
         since[number] = max(since[number], op.invoked)
         if op.f == "add":
-            self._know(np.array([number]), op)
+            self._mark_known(np.array([number]), op)
 
-    def _know(self, numbers: Numbers, op: Operation) -> None:
+    def _mark_known(self, numbers: Numbers, op: Operation) -> None:
         assert op.completion is not None
         news = numbers[self.known[numbers] == PENDING]
         self.known[news], self.known_ns[news] = op.returned, op.completion.time
 
     # Reads.
 
-    def _began(self, op: Operation) -> None:
+    def _read_invoked(self, op: Operation) -> None:
         scope: Scope = slice(0, self._started)
         if op.f == "contains":
             number = self.numbers.get(canonical(op.value[0]), NEVER)
@@ -116,7 +116,7 @@ class Sightings:
         gone = self._absent_since[scope].copy() if self.removes else None
         self._open[op.invoked] = _Open(scope, self._present_since[scope].copy(), gone)
 
-    def _answered(self, op: Operation) -> None:
+    def _read_completed(self, op: Operation) -> None:
         begun = self._open.pop(op.invoked)
         elements = op.value if op.f == "read" else [op.value[0]] if op.value[1] else []
         seen = self._seen(op, elements)
@@ -132,13 +132,13 @@ class Sightings:
         numbers = np.fromiter(map(self.numbers.get, names, repeat(NEVER)), np.int64, len(names))
         if len(set(names)) < len(names):
             self.repeated.append(op)
-        unheard = (
+        unexpected = (
             (numbers == NEVER) | (self._added_until[numbers] == NOTHING) if len(self.numbers) else numbers == NEVER
         )
-        for place in np.flatnonzero(unheard).tolist():
-            self.unexpected.setdefault(names[place], (elements[place], op))
-        heard: Numbers = numbers[~unheard]
-        return heard
+        for position in np.flatnonzero(unexpected).tolist():
+            self.unexpected.setdefault(names[position], (elements[position], op))
+        expected: Numbers = numbers[~unexpected]
+        return expected
 
     def _missing(self, op: Operation, begun: _Open, absent: NDArray[np.bool_]) -> None:
         if not absent.any():
@@ -160,10 +160,10 @@ class Sightings:
         if self.removes and begun.absent_since is not None:
             gone = np.full(len(self.numbers), NEVER)
             gone[begun.scope] = begun.absent_since
-            haunting = seen[(gone[seen] != NEVER) & (self._added_until[seen] < gone[seen])]
-            self.last_haunting[haunting] = np.maximum(self.last_haunting[haunting], op.invoked)
-            seen = np.setdiff1d(seen, haunting)
-        self._know(seen, op)
+            resurrected = seen[(gone[seen] != NEVER) & (self._added_until[seen] < gone[seen])]
+            self.last_resurrected[resurrected] = np.maximum(self.last_resurrected[resurrected], op.invoked)
+            seen = np.setdiff1d(seen, resurrected)
+        self._mark_known(seen, op)
         self._present_since[seen] = np.maximum(self._present_since[seen], op.invoked)
         self.last_seen[seen], self.last_seen_ns[seen] = op.returned, op.completion.time
 

@@ -11,12 +11,12 @@ from raftstorm.checkers.history import Operation
 
 
 def named(op: Operation, key: Any) -> Hashable:
-    """What distinguishes a key from those of other operations."""
+    """Returns a step's key, qualified by the operation's own key."""
     return op.key, canonical(key)
 
 
 def transactions_of(operations: Iterable[Operation]) -> list[Operation]:
-    """Those of the operations that are transactions. Raises NotOfModel for one with other steps."""
+    """Returns the transactions. Raises NotOfModel if one has a step other than a read or write."""
     transactions = [op for op in operations if op.f == "txn"]
     for op in transactions:
         if not isinstance(op.value, list) or not all(map(_is_step, op.value)):

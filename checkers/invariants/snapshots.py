@@ -6,7 +6,7 @@ own order, have no cycle; and without a cycle, there is an order of the reads in
 the question is exactly whether a graph has a cycle.
 
 Helper nodes keep the graph small. Between two neighbouring levels of an object there is a node with edges from all
-reads of the lower level and to all of the upper one. Each answer has a helper node with edges to the next one, and to
+reads of the lower level and to all of the upper one. Each response has a helper node with edges to the next one, and to
 the reads that begin after it. The number of edges is then about the number of values read.
 """
 
@@ -27,7 +27,7 @@ STARTS: Final = 10
 
 
 class Snapshot(NamedTuple):
-    """A read, and how far it saw each object."""
+    """A read and the version that it saw of each object."""
 
     read: Operation
     levels: Mapping[Hashable, int | float]
@@ -51,9 +51,9 @@ class Order:
         for levels in seen.values():
             ordered = sorted(levels)
             for lower, upper in pairwise(ordered):
-                self._lead_through(levels[lower], levels[upper])
+                self._connect(levels[lower], levels[upper])
 
-    def _lead_through(self, before: Sequence[int], after: Sequence[int]) -> None:
+    def _connect(self, before: Sequence[int], after: Sequence[int]) -> None:
         between = self._node()
         for number in before:
             self._edge(number, between)
@@ -61,7 +61,7 @@ class Order:
             self._edge(between, number)
 
     def add_processes(self) -> None:
-        """Each process reads in its own order."""
+        """Adds edges between consecutive reads of each process."""
         last: dict[int, int] = {}
         for number, snapshot in enumerate(self._snapshots):
             process = snapshot.read.process
@@ -70,34 +70,36 @@ class Order:
             last[process] = number
 
     def add_real_time(self) -> None:
-        """A read that was answered before another began came before it."""
-        answers = sorted(range(len(self._snapshots)), key=lambda number: self._snapshots[number].read.returned)
-        place, latest = 0, None
+        """Adds edges from each read to those that began after it completed."""
+        completions = sorted(range(len(self._snapshots)), key=lambda number: self._snapshots[number].read.returned)
+        position, latest = 0, None
         for number, snapshot in enumerate(self._snapshots):
-            while place < len(answers) and self._snapshots[answers[place]].read.returned < snapshot.read.invoked:
+            while (
+                position < len(completions)
+                and self._snapshots[completions[position]].read.returned < snapshot.read.invoked
+            ):
                 latest, previous = self._node(), latest
-                self._edge(answers[place], latest)
+                self._edge(completions[position], latest)
                 if previous is not None:
                     self._edge(previous, latest)
-                place += 1
+                position += 1
             if latest is not None:
                 self._edge(latest, number)
 
     def cycles(self) -> Iterator[list[Snapshot]]:
-        """A short cycle in each of the first components: each read comes before the next, and the last before the
-        first."""
-        knots = self._knots()
-        if not knots:
+        """Yields one short cycle from each of the first strongly connected components."""
+        components = self._components()
+        if not components:
             return
-        onward: dict[int, list[int]] = defaultdict(list)
+        successors: dict[int, list[int]] = defaultdict(list)
         for source, target in zip(self._sources, self._targets, strict=True):
-            onward[source].append(target)
-        for knot in knots[:MOST_CYCLES]:
-            reads = sorted(number for number in knot if number < len(self._snapshots))
-            found = [self._cycle(start, onward, knot) for start in reads[:STARTS]]
+            successors[source].append(target)
+        for component in components[:MOST_CYCLES]:
+            reads = sorted(number for number in component if number < len(self._snapshots))
+            found = [self._cycle(start, successors, component) for start in reads[:STARTS]]
             yield [self._snapshots[number] for number in min(found, key=len)]
 
-    def _knots(self) -> list[set[int]]:
+    def _components(self) -> list[set[int]]:
         """The strongly connected components of more than one node."""
         from scipy.sparse import coo_matrix
         from scipy.sparse.csgraph import connected_components
@@ -112,21 +114,21 @@ class Order:
             members.setdefault(int(labels[node]), set()).add(node)
         return sorted(members.values(), key=min)
 
-    def _cycle(self, start: int, onward: Mapping[int, Sequence[int]], knot: set[int]) -> list[int]:
+    def _cycle(self, start: int, successors: Mapping[int, Sequence[int]], component: set[int]) -> list[int]:
         """The cycle through `start` with the fewest reads: leaving a read costs one, leaving a helper node nothing."""
-        came: dict[int, int] = {}
+        parents: dict[int, int] = {}
         queue = deque([start])
-        while start not in came:
+        while start not in parents:
             node = queue.popleft()
-            helps = node >= len(self._snapshots)
-            for target in onward[node]:
-                if target in knot and target not in came:
-                    came[target] = node
-                    (queue.appendleft if helps else queue.append)(target)
-        path, node = [start], came[start]
+            is_helper = node >= len(self._snapshots)
+            for target in successors[node]:
+                if target in component and target not in parents:
+                    parents[target] = node
+                    (queue.appendleft if is_helper else queue.append)(target)
+        path, node = [start], parents[start]
         while node != start:
             path += [node] if node < len(self._snapshots) else []
-            node = came[node]
+            node = parents[node]
         return path[::-1]
 
     def _node(self) -> int:
@@ -139,7 +141,7 @@ class Order:
 
 
 def moved(before: Snapshot, after: Snapshot) -> Hashable | None:
-    """An object of which the second read saw more than the first; None if there is none."""
+    """Returns an object of which the second read saw a later version, or None."""
     common = before.levels.keys() & after.levels.keys()
     further = [name for name in common if before.levels[name] < after.levels[name]]
     return min(further, key=str) if further else None

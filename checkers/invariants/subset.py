@@ -1,11 +1,11 @@
 """Which of some transfers add up to a change of balances: a subset sum in several dimensions, by bounded search.
 
-There are two kinds of candidates. The transfers *in flight* while a read was answered are few, and are candidates only
+There are two kinds of candidates. The transfers *in flight* while a read completed are few, and are candidates only
 for a short time. The *unknown* ones remain candidates forever, and there may be thousands; but one that happened
 remains so. So the explanation of the last read is kept, and the next read is explained by a small change of it: some of
-the transfers in flight, and perhaps one unknown transfer more or less. First those in flight are tried alone; then
-small choices of them with an unknown one, which is looked up by its effect; then the newest unknown ones one by one,
-each with those in flight; and only if that finds nothing, everything is searched.
+the transfers in flight, and perhaps one indeterminate transfer more or less. First those in flight are tried alone;
+then small choices of them with an indeterminate one, which is looked up by its effect; then the newest indeterminate
+ones one by one, each with those in flight; and only if that finds nothing, everything is searched.
 
 That search is complete. An account whose balance is not explained yet must be touched by one more of the remaining
 transfers. So the search branches over those that touch the account with the fewest candidates; a transfer that has been
@@ -20,17 +20,17 @@ from itertools import combinations, islice
 from typing import Final, NamedTuple
 
 MOST_STEPS: Final = 20_000
-"""The number of steps after which a search of everything gives up,"""
+"""The step limit for searching all transfers."""
 FLYING_STEPS: Final = 2_000
-"""a search of those in flight,"""
+"""The step limit for searching the transfers in flight."""
 NEAR_STEPS: Final = 300
-"""and such a search together with one of the newest unknown ones."""
+"""The step limit for searching the transfers in flight plus one recent indeterminate transfer."""
 NEWEST: Final = 100
 MOST_SUBSETS: Final = 500
-"""Choices of transfers in flight for which an unknown one is looked up."""
+"""Choices of transfers in flight for which an indeterminate one is looked up."""
 
 Balances = dict[str, int]
-"""Accounts with nothing are left out."""
+"""Amounts by account, omitting zeros."""
 
 
 class Undecided(Exception):
@@ -52,7 +52,7 @@ class Change(NamedTuple):
         _move(balances, self.target, -self.amount)
 
     def gain(self, left: Balances) -> int:
-        """How much more there is to explain once this is subtracted from the rest; below zero for less."""
+        """Returns how much the unexplained amount grows if this transfer is subtracted from `left`."""
         source, target = left.get(self.source, 0), left.get(self.target, 0)
         return abs(source + self.amount) - abs(source) + abs(target - self.amount) - abs(target)
 
@@ -69,13 +69,13 @@ def _move(balances: Balances, account: str, amount: int) -> None:
 
 
 class Unknowns:
-    """The unknown transfers invoked so far, and which of them are assumed to have happened."""
+    """The indeterminate transfers invoked so far, and which of them are assumed to have happened."""
 
     def __init__(self) -> None:
         self.sum: Balances = {}
-        """The combined effect of the assumed ones."""
+        """The combined effect of the transfers assumed to have happened."""
         self._flips: dict[int, Change] = {}
-        """The effect of assuming one, or of no longer assuming it."""
+        """The effect of toggling the assumption about each transfer."""
         self._by_effect: dict[tuple[str, str, int], dict[int, None]] = defaultdict(dict)
 
     def __len__(self) -> int:
@@ -91,32 +91,33 @@ class Unknowns:
         change.add_to(self.sum)
         self.add(change.undone())
 
-    def explain(self, left: Balances, flying: Sequence[Change]) -> bool:
-        """Whether some of these, and some unknown ones, add up to the rest, in addition to `sum`. Those are then
-        assumed. Raises Undecided."""
-        names = self._near(left, flying)
+    def explain(self, left: Balances, in_flight: Sequence[Change]) -> bool:
+        """Returns whether in-flight and indeterminate transfers can add up to `left`, and from then on assumes the
+        indeterminate ones that it used. Raises Undecided.
+        """
+        names = self._near(left, in_flight)
         if names is None:
-            chosen = choose(left, [*flying, *self._flips.values()], MOST_STEPS)
+            chosen = choose(left, [*in_flight, *self._flips.values()], MOST_STEPS)
             names = None if chosen is None else [name for name in chosen if name in self._flips]
         for name in names or ():
             self.flip(name)
         return names is not None
 
-    def _near(self, left: Balances, flying: Sequence[Change]) -> list[int] | None:
-        """The unknown ones to flip, none or one, if that is enough."""
-        if _is_made_of(left, flying, FLYING_STEPS):
+    def _near(self, left: Balances, in_flight: Sequence[Change]) -> list[int] | None:
+        """Looks for a solution that flips at most one indeterminate transfer."""
+        if _is_made_of(left, in_flight, FLYING_STEPS):
             return []
-        for chosen in islice(_subsets(flying), MOST_SUBSETS):
+        for chosen in islice(_subsets(in_flight), MOST_SUBSETS):
             names = self._one(_without(left, chosen))
             if names is not None:
                 return names
         for flip in islice(reversed(self._flips.values()), NEWEST):
-            if _is_made_of(_without(left, [flip]), flying, NEAR_STEPS):
+            if _is_made_of(_without(left, [flip]), in_flight, NEAR_STEPS):
                 return [flip.name]
         return None
 
     def _one(self, left: Balances) -> list[int] | None:
-        """None to flip if nothing is left; otherwise one with exactly that effect."""
+        """Returns the indeterminate transfer with exactly this effect, or an empty list if none is needed."""
         if not left:
             return []
         if len(left) != 2:
@@ -127,13 +128,13 @@ class Unknowns:
 
 
 def _subsets(changes: Sequence[Change]) -> Iterator[tuple[Change, ...]]:
-    """The smallest first."""
+    """Yields all subsets, smallest first."""
     for size in range(len(changes) + 1):
         yield from combinations(changes, size)
 
 
 def _is_made_of(left: Balances, changes: Sequence[Change], steps: int) -> bool:
-    """Whether some of them were found to add up to it."""
+    """Returns True if a subset that adds up to `left` is found within the step limit."""
     try:
         return choose(left, changes, steps) is not None
     except Undecided:
@@ -148,8 +149,7 @@ def _without(left: Balances, changes: Sequence[Change]) -> Balances:
 
 
 def choose(left: Balances, changes: Sequence[Change], steps: int = MOST_STEPS) -> frozenset[int] | None:
-    """The names of some changes that add up to the rest; None if there are none. Raises Undecided after this many
-    steps."""
+    """Returns the names of changes that add up to `left`, or None. Raises Undecided at the step limit."""
     left = dict(left)
     chosen: list[int] = []
 
@@ -161,8 +161,8 @@ def choose(left: Balances, changes: Sequence[Change], steps: int = MOST_STEPS) -
         if steps < 0:
             raise Undecided
         touching = sorted(_fewest(left, changes), key=lambda change: change.gain(left))
-        for place, change in enumerate(touching):
-            tried = {one.name for one in touching[: place + 1]}
+        for position, change in enumerate(touching):
+            tried = {one.name for one in touching[: position + 1]}
             change.take_from(left)
             chosen.append(change.name)
             if search([one for one in changes if one.name not in tried]):
@@ -175,7 +175,7 @@ def choose(left: Balances, changes: Sequence[Change], steps: int = MOST_STEPS) -
 
 
 def _fewest(left: Balances, changes: Sequence[Change]) -> list[Change]:
-    """Among the accounts that are not explained, the one with the fewest changes: those changes."""
+    """Returns the changes that touch the unexplained account with the fewest candidates."""
     touching: dict[str, list[Change]] = {account: [] for account in left}
     for change in changes:
         if change.source in touching:

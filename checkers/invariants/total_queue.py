@@ -1,22 +1,22 @@
-"""Total queue: what goes in comes out, once. The order in which it comes out is not judged here.
+"""Total queue: what goes in comes out, once. The order in which it comes out is not checked here.
 
 - **Unexpected**: an element came out that nobody had put in by then.
 - **Duplicated**: an element came out more often than it can have been put in by then.
 - **Lost**: an element was put in (acknowledged) and never came out, although an operation that began afterwards found
   the queue empty: a dequeue that returned nothing, or a drain. Without such an operation the element may still be in
-  the queue, and the answer is unknown.
+  the queue, and the verdict is unknown.
 
-An unknown enqueue may have put its element in, or may do so later, or never: it is no loss if the element does not
-appear. An unknown dequeue may have removed one element that nobody will ever see, and an unknown drain any number. So
-missing elements are excused as far as each can be assigned its own unknown dequeue that was invoked before the queue
-was found empty. Each missing element has a deadline, the end of the first operation that found the queue empty and
-began after its enqueue was acknowledged; every unknown dequeue invoked before that deadline is suitable. These sets are
-nested, so assigning them by deadline, earliest first, excuses as many as possible (Hall's theorem). If an element gets
-none, one of those with deadlines up to its own is certainly lost.
+An indeterminate enqueue may have put its element in, or may do so later, or never: it is no loss if the element does
+not appear. An indeterminate dequeue may have removed one element that nobody will ever see, and an indeterminate drain
+any number. So missing elements are excused as far as each can be assigned its own indeterminate dequeue that was
+invoked before the queue was found empty. Each missing element has a deadline, the end of the first operation that found
+the queue empty and began after its enqueue was acknowledged; every indeterminate dequeue invoked before that deadline
+is suitable. These sets are nested, so assigning them by deadline, earliest first, excuses as many as possible (Hall's
+theorem). If an element gets none, one of those with deadlines up to its own is certainly lost.
 
-At least once. Some queues only promise that whatever went in comes out: perhaps again, if they do not know whether
-somebody has it. What is with somebody of whom they have not heard is out of sight for a while, so that a dequeue may
-return nothing though elements will come out later. There, duplicates are counted and no finding, and only a drain shows
+At least once. Some queues redeliver an element if its consumer has not acknowledged
+it. Until then the element is invisible, so that a dequeue may
+return nothing though elements will come out later. There, duplicates are counted but allowed, and only a drain shows
 that nothing is left.
 
 If an element was put in several times, as many dequeues as possible are assigned to the enqueues with the strictest
@@ -40,8 +40,8 @@ from raftstorm.checkers.linearizability.words import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Every element that was put in comes out, once, and nothing else does."
-AT_LEAST_ONCE: Final = "Every element that was put in comes out, at least once, and nothing else does."
+PROMISE: Final = "Every enqueued element is dequeued exactly once, and nothing else is."
+AT_LEAST_ONCE: Final = "Every enqueued element is dequeued at least once, and nothing else is."
 
 
 class Missing(NamedTuple):
@@ -59,9 +59,9 @@ class Queue:
     enqueues: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
     """For each element, the enqueues that did not certainly fail, in order of invocation."""
     taken: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
-    """For each element, the dequeues and drains that returned it, once for each time, in order of answer."""
+    """For each element, the dequeues and drains that returned it, once for each time, in order of response."""
     empty: list[Operation] = field(default_factory=list)
-    """Those that found the queue empty."""
+    """The operations that found the queue empty."""
     unknown_dequeues: list[Operation] = field(default_factory=list)
     unknown_drains: list[Operation] = field(default_factory=list)
 
@@ -74,22 +74,22 @@ class TotalQueue:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
         tally = dict.fromkeys(("enqueued", "dequeued", "recovered", "excused", "unsettled"), 0)
-        judged = 0
+        checked = 0
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
             queue = read_queue(operations)
-            judged += sum(map(len, queue.enqueues.values())) + sum(map(len, queue.taken.values()))
+            checked += sum(map(len, queue.enqueues.values())) + sum(map(len, queue.taken.values()))
             if self.at_least_once:
                 queue.empty = [op for op in queue.empty if op.f == "drain"]
                 tally["again"] = tally.get("again", 0) + sum(len(takers) - 1 for takers in queue.taken.values())
-            _judge(key, queue, findings, tally, often=self.at_least_once)
+            _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)
         promise = AT_LEAST_ONCE if self.at_least_once else PROMISE
-        return findings.result(self.name, promise, operations=judged, unknown=_unknown(tally), **tally)
+        return findings.result(self.name, promise, operations=checked, unknown=_unknown_reason(tally), **tally)
 
 
-def _unknown(tally: dict[str, int]) -> str | None:
+def _unknown_reason(tally: dict[str, int]) -> str | None:
     if not tally["enqueued"] + tally["dequeued"]:
-        return "nothing is known to have been put into a queue, and nothing came out"
+        return "no enqueue was acknowledged and nothing was dequeued"
     if tally["unsettled"]:
         count = tally["unsettled"]
         return (
@@ -123,32 +123,31 @@ def _take(queue: Queue, op: Operation) -> None:
         queue.empty.append(op)
 
 
-def _judge(key: str | None, queue: Queue, findings: Findings, tally: dict[str, int], *, often: bool) -> None:
-    """`often`: whether an element may come out more often than it was put in."""
+def _check(key: str | None, queue: Queue, findings: Findings, tally: dict[str, int], *, allow_duplicates: bool) -> None:
     for element, takers in queue.taken.items():
-        _judge_taken(key, queue.enqueues.get(element, []), takers[:1] if often else takers, findings)
+        _check_taken(key, queue.enqueues.get(element, []), takers[:1] if allow_duplicates else takers, findings)
     missing = []
-    sights = _Sights(queue.empty)
+    empties = _EmptyObservations(queue.empty)
     for element, enqueues in queue.enqueues.items():
         known = [op for op in enqueues if op.outcome is EventType.OK]
         out = len(queue.taken.get(element, ()))
         tally["enqueued"] += len(known)
         tally["dequeued"] += out
         tally["recovered"] += max(0, min(out, len(enqueues)) - len(known))
-        # Those that claim least stay missing: they were acknowledged last.
+        # Count the last acknowledged enqueues as missing, since they constrain the least.
         for enqueue in sorted(known, key=lambda op: op.returned)[out:]:
-            empty = sights.first_after(enqueue.returned)
+            empty = empties.first_after(enqueue.returned)
             if empty is None:
                 tally["unsettled"] += 1
             else:
                 missing.append(Missing(enqueue, empty))
-    lost = list(_without_excuse(missing, queue))
+    lost = list(_certainly_lost(missing, queue))
     tally["excused"] += len(missing) - len(lost)
     for one in lost:
         _lost(findings, key, one)
 
 
-def _judge_taken(
+def _check_taken(
     key: str | None, enqueues: Sequence[Operation], takers: Sequence[Operation], findings: Findings
 ) -> None:
     """The element must not come out for the n-th time before it was sent for the n-th time. Both lists are sorted."""
@@ -159,8 +158,8 @@ def _judge_taken(
         _too_often(findings, key, sent, takers[: number + 1])
 
 
-class _Sights:
-    """For any event: of the operations that began after it and found the queue empty, the one that ended first."""
+class _EmptyObservations:
+    """Finds the earliest-ending operation that began after a given event and found the queue empty."""
 
     def __init__(self, empty: Sequence[Operation]) -> None:
         self._by_start = sorted(empty, key=lambda op: -op.invoked)
@@ -174,8 +173,8 @@ class _Sights:
         return self._first[count - 1] if count else None
 
 
-def _without_excuse(missing: Sequence[Missing], queue: Queue) -> Iterator[Missing]:
-    """Those that no unknown dequeue or drain can have removed."""
+def _certainly_lost(missing: Sequence[Missing], queue: Queue) -> Iterator[Missing]:
+    """Yields the missing elements that no indeterminate dequeue or drain can have removed."""
     drained_from = min((op.invoked for op in queue.unknown_drains), default=PENDING)
     invoked = sorted(op.invoked for op in queue.unknown_dequeues)
     given = 0
@@ -190,7 +189,7 @@ def _without_excuse(missing: Sequence[Missing], queue: Queue) -> Iterator[Missin
 
 
 def _lost(findings: Findings, key: str | None, one: Missing) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         put, saw = one.enqueue, one.empty
         emptied = "drained the queue" if saw.f == "drain" else "found the queue empty"
         text = (
@@ -199,14 +198,14 @@ def _lost(findings: Findings, key: str | None, one: Missing) -> None:
         )
         return text, (put, saw)
 
-    findings.add("lost", tell, key=key, element=one.enqueue.value)
+    findings.add("lost", describe, key=key, element=one.enqueue.value)
 
 
 def _too_often(findings: Findings, key: str | None, sent: Sequence[Operation], takers: Sequence[Operation]) -> None:
     last = takers[-1]
     element = next((op.value for op in sent), None)
 
-    def tell() -> Told:
+    def describe() -> Told:
         if not sent:
             return f"process {last.process} was given an element {at(answered_ns(last))} that nobody had put in", (
                 last,
@@ -217,4 +216,4 @@ def _too_often(findings: Findings, key: str | None, sent: Sequence[Operation], t
         )
         return text, (*sent, *takers)
 
-    findings.add("duplicated" if sent else "unexpected", tell, key=key)
+    findings.add("duplicated" if sent else "unexpected", describe, key=key)

@@ -1,8 +1,4 @@
-"""Unique ids: no id is issued twice.
-
-Two answers with the same id contradict each other, whenever they were given; an answer that never came issued nothing
-that anybody knows of.
-"""
+"""Checks that no id is generated twice. Operations without a response are ignored."""
 
 from __future__ import annotations
 
@@ -26,8 +22,8 @@ class UniqueIds:
     name: str = "unique-ids"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        asked = [op for op in recording.history.operations if op.f == "generate"]
-        generated = [op for op in asked if op.outcome is EventType.OK]
+        requests = [op for op in recording.history.operations if op.f == "generate"]
+        generated = [op for op in requests if op.outcome is EventType.OK]
         findings = Findings()
         first: dict[tuple[str | None, Hashable], Operation] = {}
         for op in generated:
@@ -39,7 +35,7 @@ class UniqueIds:
             PROMISE,
             operations=len(generated),
             unknown=None if generated else "no id was generated",
-            asked_for=len(asked),
+            asked_for=len(requests),
             generated=len(generated),
             different=len(first),
             range=_range([op.value for op in generated]),
@@ -47,16 +43,16 @@ class UniqueIds:
 
 
 def _twice(findings: Findings, one: Operation, other: Operation) -> None:
-    def tell() -> Told:
+    def describe() -> Told:
         text = (
             f"process {one.process} was given the id {value(one.value)} {at(answered_ns(one))}, and process "
             f"{other.process} was given it too {at(answered_ns(other))}"
         )
         return text, (one, other)
 
-    findings.add("duplicated-id", tell, key=one.key, id=one.value)
+    findings.add("duplicated-id", describe, key=one.key, id=one.value)
 
 
 def _range(ids: list[Any]) -> list[int] | None:
-    """The smallest and the largest, if ids are whole numbers."""
+    """Returns the smallest and largest id, if all are integers."""
     return [min(ids), max(ids)] if ids and all(type(one) is int for one in ids) else None

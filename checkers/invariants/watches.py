@@ -1,14 +1,14 @@
 """Watches: every watcher gets the same events, in the same order, none missing, none twice.
 
 A watcher asks for everything written after an index, and gets events: an index, and what was written there. Nothing is
-promised about where an answer stops, so one answer covers the range from the requested index to its last event. In that
-range no event may be missing that is known from another watcher, or from the answer to the write itself. Catching up is
-the same from the very beginning, up to the newest write at the time of the request: it must include every write that
-had been acknowledged by then.
+guaranteed about where a response stops, so one response covers the range from the requested index to its last event. In
+that range no event may be missing that is known from another watcher, or from the response to the write itself.
+Catching up is the same from the very beginning, up to the newest write at the time of the request: it must include
+every write that had been acknowledged by then.
 
-What is judged:
+What is checked:
 
-- the indexes of an answer grow, and none is at or below the requested index (told-twice, out-of-order);
+- the indexes of a response grow, and none is at or below the requested index (told-twice, out-of-order);
 - everybody gets the same event for an index, and it is what was written there (different-events);
 - nothing is missing (missed-event);
 - every event was written by somebody, not by a write that certainly failed, and at one index (invented-event,
@@ -37,11 +37,11 @@ from raftstorm.checkers.verdict import Result
 PROMISE: Final = "Every watcher gets the same events in the same order, none missing and none twice."
 WATCHES: Final = ("watch", "catch-up")
 BEGINNING: Final = float("-inf")
-"""Before every index, whatever the first one is."""
+"""Sorts before every index."""
 
 
 class Source(NamedTuple):
-    """The source of what was written at an index: a watcher, or the answer to the write."""
+    """The source of what was written at an index: a watcher, or the response to the write."""
 
     operation: Operation
     value: Any
@@ -57,7 +57,7 @@ class WatchedEvents:
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
             feed = _Feed(key, operations, findings)
-            feed.judge()
+            feed.check()
             answers += len(feed.answers)
             events += len(feed.known)
             caught_up += sum(op.f == "catch-up" for op in feed.answers)
@@ -78,22 +78,22 @@ class _Feed:
         self.answers = [op for op in own if op.f in WATCHES and op.outcome is EventType.OK]
         self.known: dict[int, Source] = {}
 
-    def judge(self) -> None:
-        self._judge_writes()
+    def check(self) -> None:
+        self._check_writes()
         for op in self.answers:
-            self._judge_order(op)
-            self._judge_same(op)
-        self._judge_origin()
+            self._check_order(op)
+            self._check_same(op)
+        self._check_origin()
         indexes = sorted(self.known)
         for op in self.answers:
-            self._judge_missing(op, indexes)
+            self._check_missing(op, indexes)
 
-    def _judge_writes(self) -> None:
-        """Their indexes, in the order of real time."""
-        answered = [op for op in self._writes if op.outcome is EventType.OK and _index(op) is not None]
-        for op in answered:
+    def _check_writes(self) -> None:
+        """Checks that the indexes of writes respect real-time order."""
+        completed = [op for op in self._writes if op.outcome is EventType.OK and _index(op) is not None]
+        for op in completed:
             self._learn(_at(op), Source(op, op.value))
-        for op, highest in _highest_before(answered):
+        for op, highest in _highest_before(completed):
             if _at(highest) >= _at(op):
                 self._add(
                     "write-order",
@@ -103,36 +103,36 @@ class _Feed:
                     highest,
                 )
 
-    def _judge_order(self, op: Operation) -> None:
+    def _check_order(self, op: Operation) -> None:
         last, seen = _after(op), set[int]()
-        for index, told in _told(op):
+        for index, received in _events(op):
             if index <= last:
                 again = index in seen or index <= _after(op)
                 self._add(
                     "told-twice" if again else "out-of-order",
-                    f"process {op.process}, watching {_stretch(op)}, received {value(told)} of index {index} "
+                    f"process {op.process}, watching {_start_text(op)}, received {value(received)} of index {index} "
                     f"{at(answered_ns(op))}, after the event of index {last}",
                     op,
                 )
             seen.add(index)
             last = max(last, index)
 
-    def _judge_same(self, op: Operation) -> None:
-        for index, told in _told(op):
-            self._learn(index, Source(op, told))
+    def _check_same(self, op: Operation) -> None:
+        for index, received in _events(op):
+            self._learn(index, Source(op, received))
 
     def _learn(self, index: int, source: Source) -> None:
         first = self.known.setdefault(index, source)
         if canonical(first.value) != canonical(source.value):
             self._add(
                 "different-events",
-                f"index {index} has {value(first.value)} according to {_who(first.operation)}, but "
-                f"{value(source.value)} according to {_who(source.operation)}",
+                f"index {index} has {value(first.value)} according to {_describe_source(first.operation)}, but "
+                f"{value(source.value)} according to {_describe_source(source.operation)}",
                 first.operation,
                 source.operation,
             )
 
-    def _judge_origin(self) -> None:
+    def _check_origin(self) -> None:
         written = {canonical(op.value): op for op in self._writes}
         first: dict[Any, int] = {}
         for index in sorted(self.known):
@@ -142,7 +142,7 @@ class _Feed:
                 how = "which nobody wrote" if write is None else "whose write certainly failed"
                 self._add(
                     "invented-event",
-                    f"index {index} has {value(source.value)} according to {_who(source.operation)}, {how}",
+                    f"index {index} has {value(source.value)} according to {_describe_source(source.operation)}, {how}",
                     source.operation,
                     *([] if write is None else [write]),
                 )
@@ -155,30 +155,31 @@ class _Feed:
                     source.operation,
                 )
 
-    def _judge_missing(self, op: Operation, indexes: Sequence[int]) -> None:
-        """Everything known between the start of an answer and its last event; for catching up, everything that had been
-        acknowledged before it began."""
-        told = {index for index, _ in _told(op)}
-        end = max(told, default=_after(op))
+    def _check_missing(self, op: Operation, indexes: Sequence[int]) -> None:
+        """Checks that a response has every known event in its range. A catch-up must also have every write that was
+        acknowledged before it began.
+        """
+        received = {index for index, _ in _events(op)}
+        end = max(received, default=_after(op))
         if op.f == "catch-up":
             end = max([end, *(index for index, source in self.known.items() if _acknowledged(source, op))])
         for index in indexes[bisect_right(indexes, _after(op)) : bisect_right(indexes, end)]:
-            if index not in told:
+            if index not in received:
                 source = self.known[index]
                 self._add(
                     "missed-event",
-                    f"process {op.process}, watching {_stretch(op)} {_where(op)}, received {_up_to(told)} "
+                    f"process {op.process}, watching {_start_text(op)} {_where(op)}, received {_up_to(received)} "
                     f"{at(answered_ns(op))}, but not the write of {value(source.value)} at index {index}, as "
-                    f"{_who(source.operation)} shows",
+                    f"{_describe_source(source.operation)} shows",
                     source.operation,
                     op,
                 )
 
     def _add(self, kind: str, text: str, *operations: Operation) -> None:
-        def tell() -> Told:
+        def describe() -> Told:
             return text, operations
 
-        self._findings.add(kind, tell, key=self._key)
+        self._findings.add(kind, describe, key=self._key)
 
 
 def _index(op: Operation) -> int | None:
@@ -192,17 +193,17 @@ def _at(op: Operation) -> int:
 
 
 def _after(op: Operation) -> float:
-    """The index after which it watched."""
-    asked = op.invoke.value
-    return asked if op.f == "watch" and type(asked) is int else BEGINNING
+    """Returns the index after which a watch starts."""
+    start = op.invoke.value
+    return start if op.f == "watch" and type(start) is int else BEGINNING
 
 
-def _stretch(op: Operation) -> str:
+def _start_text(op: Operation) -> str:
     return "from the beginning" if _after(op) == BEGINNING else f"from index {_after(op)}"
 
 
-def _told(op: Operation) -> list[tuple[int, Any]]:
-    return [(index, told) for index, told in op.value or ()]
+def _events(op: Operation) -> list[tuple[int, Any]]:
+    return [(index, received) for index, received in op.value or ()]
 
 
 def _acknowledged(source: Source, before: Operation) -> bool:
@@ -211,27 +212,27 @@ def _acknowledged(source: Source, before: Operation) -> bool:
 
 
 def _highest_before(writes: Sequence[Operation]) -> Iterator[tuple[Operation, Operation]]:
-    """Each write, with the one that has the greatest index among those acknowledged before it began."""
+    """Pairs each write with the highest-indexed write acknowledged before it began."""
     ended = sorted(writes, key=lambda op: op.returned)
     highest: Operation | None = None
-    place = 0
+    position = 0
     for op in sorted(writes, key=lambda op: op.invoked):
-        while place < len(ended) and ended[place].returned < op.invoked:
-            if highest is None or _at(ended[place]) > _at(highest):
-                highest = ended[place]
-            place += 1
+        while position < len(ended) and ended[position].returned < op.invoked:
+            if highest is None or _at(ended[position]) > _at(highest):
+                highest = ended[position]
+            position += 1
         if highest is not None:
             yield op, highest
 
 
-def _who(op: Operation) -> str:
+def _describe_source(op: Operation) -> str:
     if op.f == "write":
-        return f"the answer to process {op.process}'s write of it {at(answered_ns(op))}"
+        return f"the response to process {op.process}'s write of it {at(answered_ns(op))}"
     return f"what process {op.process} received {at(answered_ns(op))}"
 
 
-def _up_to(told: Collection[int]) -> str:
-    return f"events up to index {max(told)}" if told else "no events"
+def _up_to(received: Collection[int]) -> str:
+    return f"events up to index {max(received)}" if received else "no events"
 
 
 def _where(op: Operation) -> str:

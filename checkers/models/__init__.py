@@ -1,12 +1,12 @@
-"""Sequential specifications of the objects that histories are judged by, each readable by itself.
+"""Sequential specifications of the objects that histories are checked against.
 
-1. model.py       what a model is: states, steps, and hints for a search
+1. model.py       the interface: states, steps, and hints for a search
 2. registers.py   several registers in one transaction
 3. mutexes.py     locks: plain, with an owner, reentrant, with fencing tokens
 4. containers.py  queues and stacks
-5. sets.py, counters.py
+5. sets.py, counters.py, and the step functions in step_models.py and etcd.py
 
-A single register has a folder of its own, ../linearizability, since more is known about it.
+A single register has specialized algorithms in ../linearizability.
 """
 
 from collections.abc import Mapping

@@ -1,23 +1,23 @@
 """Queues and stacks: FIFO, unordered, and last in first out.
 
-Null is no element: a dequeue or pop that answers null found the object empty. A drain is a loop of dequeues that
+Null is no element: a dequeue or pop that returns null found the object empty. A drain is a loop of dequeues that
 ends by finding the queue empty; `step` covers an uninterrupted one, and checkers/objects handles interleaving.
-An unknown dequeue or pop took what was there to be taken, whatever that was, or found nothing (which is as if
+An indeterminate dequeue or pop took what was there to be taken, whatever that was, or found nothing (which is as if
 it had not happened). In a weakened history (checkers/objects/shrink.py) its input may be a set of elements that it is
 known not to have taken, because somebody else did.
 
 Unnoticed elements. An element that no certain operation mentions can be taken out of a history with all its
 operations: whatever explains the history explains it without them, since what is left of each state stays in order, a
-state that was empty is still empty, and an unknown dequeue that took it can as well not have happened; and whatever
-explains the rest explains the whole, since none of these operations has to happen. So unknown additions of elements
-that nobody is known to have taken out are not relevant. (The elements of a drain that may have happened stay together:
-if one of them is mentioned, all are.)
+state that was empty is still empty, and an indeterminate dequeue that took it can as well not have happened; and
+whatever explains the rest explains the whole, since none of these operations has to happen. So indeterminate additions
+of elements that nobody is known to have taken out are not relevant. (The elements of a drain that may have happened
+stay together: if one of them is mentioned, all are.)
 
-An element with one unknown addition that is known to have been taken out certainly was added: its addition is certain,
-and had happened by the time that the taking was answered.
+An element with one indeterminate addition that is known to have been taken out certainly was added: its addition is
+certain, and had happened by the time that the taking completed.
 
 Unordered queues, by element. Where nobody saw the queue empty, nothing ever asks for the absence of an element. Then an
-unknown dequeue need not happen (leave it out: there is only more to take), and each other operation is about one
+indeterminate dequeue need not happen (leave it out: there is only more to take), and each other operation is about one
 element, for which the queue is a number of copies; so the queue is one independent object for each element, and
 linearizability composes (Herlihy and Wing, 1990, section 3.1). This is P-compositionality (Horn and Kroening, "Faster
 Linearizability Checking via P-Compositionality", 2015), which ends where an operation looks at all elements.

@@ -1,4 +1,4 @@
-"""A counter: add a whole number, which may be negative; read the sum. It begins at 0."""
+"""The counter model: add an integer, which may be negative, or read the sum."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ class Counter(Model):
 
     def calls(self, operation: Operation) -> Call | None:
         f = operation.f
-        if f == "add" and _whole(operation.invoke.value):
+        if f == "add" and _is_integer(operation.invoke.value):
             return Call(f, asked(operation), None)
-        if f == "read" and (operation.outcome is EventType.INFO or _whole(operation.value)):
+        if f == "read" and (operation.outcome is EventType.INFO or _is_integer(operation.value)):
             return Call(f, None, operation.value) if operation.outcome is EventType.OK else None
         raise foreign(self, operation)
 
     def given(self, value: Any) -> Sequence[Call]:
         if value is None or value == 0:
             return ()
-        if not _whole(value):
+        if not _is_integer(value):
             raise ValueError("a whole number")
         return (Call("add", value, None),)
 
@@ -46,7 +46,7 @@ class Counter(Model):
         return first.f == second.f == "add"
 
     def anything(self, actions: Sequence[Action]) -> Sequence[State]:
-        """What the first read to return saw, minus additions that it may have included: each choice of them."""
+        """Returns the first read's result minus each subset of the adds that it may include."""
         reads = [action for action in actions if action.call.f == "read" and action.certain]
         if not reads:
             return (self.start,)
@@ -54,11 +54,11 @@ class Counter(Model):
         found = {cast(int, first.call.output)}
         for action in actions:
             if action.call.f == "add" and action.invoked < first.returned:
-                found |= {begun - cast(int, action.call.input) for begun in found}
+                found |= {start - cast(int, action.call.input) for start in found}
                 if len(found) > MOST_BEGINNINGS:
                     return ()
         return sorted(found)
 
 
-def _whole(value: object) -> bool:
+def _is_integer(value: object) -> bool:
     return isinstance(value, int) and not isinstance(value, bool)

@@ -1,15 +1,10 @@
-"""What a model is: an object's sequential specification, and hints for a search.
+"""The interface of a built-in model: a sequential specification, plus optional hints that speed up the search.
 
-A model says what one operation after another does to an object. That is all that a search needs in order to be right;
-the rest of the protocol only makes it fast, and for each such method there is an answer that is always right: no.
+A `Call` is an operation as a model sees it, with canonical values. Its output is UNKNOWN if no response arrived; `step`
+then returns every state that some response could have led to.
 
-A `Call` is an operation as a model sees it: canonical values (checkers/canonical.py), and an output that is UNKNOWN if
-no answer came. `step` then returns every state to which some answer would have led, so an unknown dequeue may take
-anything that is there.
-
-An `Action` is a call with its place in the history. One that is `certain` happened between `invoked` and `returned`;
-any other happened some time after `invoked`, or never. An operation that was only weakened to that (shrink.py) keeps
-the output that it is known to have.
+An `Action` is a call with its position in the history. A `certain` action happened between `invoked` and `returned`;
+any other happened at some time after `invoked`, or never. An action that shrinking made uncertain keeps its output.
 """
 
 from __future__ import annotations
@@ -38,7 +33,7 @@ class _Unknown:
 
 
 UNKNOWN: Final = _Unknown()
-"""The output of an operation whose answer never came. It equals no canonical value."""
+"""The output of an operation without a response. It equals no canonical value."""
 
 
 class Call(NamedTuple):
@@ -64,34 +59,31 @@ class Model(Protocol):
 
     @property
     def functions(self) -> Sequence[str]:
-        """The f of its operations."""
+        """The names of the model's operations."""
 
     def calls(self, operation: Operation) -> Call | None:
-        """What a successful or unknown operation did to the object; None if it proves nothing. Raises NotOfModel."""
+        """Converts an operation that did not fail. Returns None if it constrains nothing. Raises NotOfModel."""
 
     @property
     def start(self) -> State:
         """The state of a new object."""
 
     def given(self, value: Any) -> Sequence[Call]:
-        """Calls that give a new object this value (in the notation of histories; null: none). Raises ValueError, with a
-        description of valid values."""
+        """Returns the calls that give a new object this value. Raises ValueError, describing the valid values."""
 
     def step(self, state: State, call: Call) -> Iterable[State]:
-        """The states in which the call may leave the object; none if it cannot happen."""
+        """Returns the possible states after the call, or nothing if the call is illegal."""
 
     def observes(self, call: Call) -> bool:
-        """Whether the call never changes any state: it can be linearized as soon as it is possible."""
+        """Returns True if the call never changes the state, so it can be linearized as soon as it is legal."""
         return False
 
     def independent(self, first: Call, second: Call) -> bool:
-        """Whether `second` directly after `first` could as well have come directly before it, whenever that is
-        possible, with the same final state."""
+        """Returns True if `first` followed by `second` can always be swapped, with the same final state."""
         return False
 
     def covers(self, one: State, other: State) -> bool:
-        """Whether everything that can happen from `other` can happen from `one`. Only called for states of one
-        group."""
+        """Returns True if `one` permits everything that `other` does. Both are in the same group."""
         return one == other
 
     def group(self, state: State) -> Hashable:
@@ -99,22 +91,22 @@ class Model(Protocol):
         return state
 
     def relevant(self, actions: Sequence[Action]) -> Sequence[Action]:
-        """Actions that are linearizable exactly if these are: without those that nobody can notice."""
+        """Drops the actions that cannot affect linearizability."""
         return actions
 
     def anything(self, actions: Sequence[Action]) -> Sequence[State]:
-        """States of which, whatever the real state is, one permits everything that it does, with these actions. None if
-        there is no small number of them."""
+        """Returns a few start states that together cover every possible one for these actions, or nothing if too many
+        are needed. Shrinking uses them to cut off the beginning of a history.
+        """
         return ()
 
     def parts(self, actions: Sequence[Action]) -> Sequence[Sequence[Action]]:
-        """Parts such that the whole is linearizable exactly if each of them is."""
+        """Splits the actions into parts that can be checked independently."""
         return (actions,)
 
 
 def read_actions(model: Model, operations: Iterable[Operation]) -> list[Action]:
-    """The actions of one object's operations, in the same order. Operations that failed, and those that prove nothing,
-    have none. Raises NotOfModel."""
+    """Converts one object's operations to actions, dropping those that constrain nothing. Raises NotOfModel."""
     found: list[Action] = []
     for operation in operations:
         outcome = operation.outcome
@@ -127,23 +119,22 @@ def read_actions(model: Model, operations: Iterable[Operation]) -> list[Action]:
 
 
 def asked(operation: Operation) -> Value:
-    """What was invoked, canonical."""
+    """Returns the canonical argument."""
     return canonical(operation.invoke.value)
 
 
 def answered(operation: Operation) -> Value:
-    """The answer, canonical; UNKNOWN if none came."""
+    """Returns the canonical response, or UNKNOWN if none arrived."""
     return canonical(operation.value) if operation.outcome is EventType.OK else UNKNOWN
 
 
 def foreign(model: Model, operation: Operation) -> NotOfModel:
-    """The exception for an operation that the model does not have, or not with such a value."""
+    """Creates the error for an operation or value that the model does not support."""
     return NotOfModel(operation.invoked, f"a {model.name} has no {operation.f} of {operation.value!r}")
 
 
 def beginning_with(model: Model, value: Any) -> list[Action]:
-    """The calls that produced an object's initial value, as if they had been done one after another before all
-    events."""
+    """Returns actions that set up the initial value before the first event."""
     calls = model.given(value)
     first = -2 * len(calls)
     return [Action(call, True, first + 2 * at, first + 2 * at + 1) for at, call in enumerate(calls)]

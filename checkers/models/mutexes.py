@@ -1,20 +1,20 @@
-"""Locks: one at a time, in four strengths.
+"""The four lock models.
 
 | model | who may release | acquired again by its holder | tokens |
 |---|---|---|---|
 | mutex | anyone | no | ignored |
 | owner-mutex | the process that acquired it | no | ignored |
 | reentrant-mutex | the process that acquired it | yes, and released as often | ignored |
-| fenced-mutex | who shows its token; without one, the process that acquired it | no | grow with every acquire |
+| fenced-mutex | whoever has its token; without one, the process that acquired it | no | grow with every acquire |
 
-The owner is the process (docs/reference/history-format.md): after an unknown outcome a client goes on under another
+The owner is the process (docs/reference/history-format.md): after an unknown outcome a client continues under another
 number, and a lock that the old number may hold stays with it, as it would for a client that died.
 
-A fenced mutex whose acquire has no answer has some token above all before. Its state then tells only the least that
+A fenced mutex whose acquire got no response has some token above all earlier ones. The state holds the least that
 the token can be; tokens are whole numbers, so that is the last one plus one. A later token has to be above, and a
 release with a token has to show one that is not below. So one state stands for all possible tokens, exactly; and of two
 states that differ only in how high tokens went, the lower one covers the other. The first token may be any number, also
-a negative one, unless somebody says which was the last.
+a negative one, unless --initial gives the last one.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def _processes(actions: Sequence[Action]) -> set[int]:
     return {action.call.process for action in actions if action.call.process is not None}
 
 
-def _whole(value: object) -> bool:
+def _is_integer(value: object) -> bool:
     return isinstance(value, int) and not isinstance(value, bool)
 
 
@@ -52,7 +52,7 @@ class _Lock(Model):
     def given(self, value: Any) -> Sequence[Call]:
         if value is None:
             return ()
-        if not _whole(value):
+        if not _is_integer(value):
             raise ValueError("null, or the number of the process that holds it")
         return (Call("acquire", None, None, value),)
 
@@ -127,9 +127,9 @@ class FencedMutex(_Lock):
 
     def calls(self, operation: Operation) -> Call | None:
         f, process = operation.f, operation.process
-        if f == "acquire" and (operation.outcome is EventType.INFO or _whole(operation.value)):
+        if f == "acquire" and (operation.outcome is EventType.INFO or _is_integer(operation.value)):
             return Call(f, None, answered(operation), process)
-        if f == "release" and (asked(operation) is None or _whole(asked(operation))):
+        if f == "release" and (asked(operation) is None or _is_integer(asked(operation))):
             return Call(f, asked(operation), None, process)
         raise foreign(self, operation)
 
@@ -137,32 +137,32 @@ class FencedMutex(_Lock):
         """The highest token ever issued, whose holder has released it."""
         if value is None:
             return ()
-        if not _whole(value):
+        if not _is_integer(value):
             raise ValueError("null, or the highest token so far")
         return (Call("acquire", None, value, None), Call("release", value, None, None))
 
     def step(self, state: State, call: Call) -> Iterable[State]:
-        here = cast(Fence, state)
+        fence = cast(Fence, state)
         if call.f == "acquire":
-            return self._acquire(here, call)
-        if here.owner is None:
+            return self._acquire(fence, call)
+        if fence.owner is None:
             return ()
-        shown = call.input
-        if shown is None:
-            return (Fence(None, None, here.last),) if here.owner == call.process else ()
-        assert isinstance(shown, int)
-        fits = shown == here.token if here.token is not None else shown >= here.last
-        return (Fence(None, None, shown),) if fits else ()
+        token = call.input
+        if token is None:
+            return (Fence(None, None, fence.last),) if fence.owner == call.process else ()
+        assert isinstance(token, int)
+        fits = token == fence.token if fence.token is not None else token >= fence.last
+        return (Fence(None, None, token),) if fits else ()
 
     @staticmethod
-    def _acquire(here: Fence, call: Call) -> Iterable[State]:
+    def _acquire(fence: Fence, call: Call) -> Iterable[State]:
         owner = call.process if call.process is not None else SOMEBODY_ELSE
-        if here.owner is not None:
+        if fence.owner is not None:
             return ()
         if call.output is UNKNOWN:
-            return (Fence(owner, None, here.last + 1),)
+            return (Fence(owner, None, fence.last + 1),)
         assert isinstance(call.output, int)
-        return (Fence(owner, call.output, call.output),) if call.output > here.last else ()
+        return (Fence(owner, call.output, call.output),) if call.output > fence.last else ()
 
     def anything(self, actions: Sequence[Action]) -> Sequence[State]:
         held = [Fence(process, None, NO_TOKEN) for process in _processes(actions)]

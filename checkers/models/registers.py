@@ -1,15 +1,13 @@
-"""Several registers that one transaction reads and writes at one moment.
+"""The multi-register model: transactions that read and write several keys atomically.
 
-Operations: `txn` (or none but `read` and `write` for short histories from elsewhere) with a list of micro-operations,
-`["r", key, value]` and `["w", key, value]`, also spelled `read` and `write`. What was read is null where the
-transaction was invoked. A read in a transaction sees what the transaction itself wrote before.
+A `txn` is a list of `["r", key, value]` and `["w", key, value]`, also spelled `read` and `write`. A read sees the
+transaction's own earlier writes.
 
-Parts: keys that some transaction names together, directly or over others, belong together; transactions on different
-groups of keys are operations of different objects, and linearizability composes (Herlihy and Wing, 1990, section 3.1).
+Keys that are connected through transactions form a group. Groups are independent objects, because linearizability is
+compositional (Herlihy and Wing, 1990, section 3.1).
 
-Not seen, not relevant: an unknown transaction of which nobody needs a value that it wrote can be left out. Take a
-linearization and take out all of them at once. Where one of their values was the state of a key, no remaining
-transaction read that key, for it would have needed the value; so nobody notices that an older one is there.
+Indeterminate transactions whose writes nobody read can be dropped: removing them all from a linearization changes only
+states that no remaining transaction observes.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State,
 
 _KINDS: Final = {"r": "r", "read": "r", "w": "w", "write": "w"}
 Micro = tuple[str, Value, Value]
-"""(r or w, key, value); the value of a read is UNKNOWN where no answer came."""
+"""(r or w, key, value); the value of a read is UNKNOWN if no response arrived."""
 Registers = frozenset[tuple[Value, Value]]
 """(key, value) of the keys that are not null."""
 

@@ -1,16 +1,11 @@
-"""Sets: add and remove an element, whether it is there, and all elements at once.
+"""The set model: add, remove, contains, and read all elements.
 
-By element. Where nobody read all elements, each operation is about one element, and what the set holds of others means
-nothing to it; so it is one independent object for each element, a register of true and false, and linearizability
-composes (Herlihy and Wing, 1990, section 3.1). A read of all elements ends that: two reads can be right element by
-element and yet need two orders.
+If nothing reads the whole set, each element is an independent boolean register (Herlihy and Wing, 1990, section 3.1).
+Whole reads prevent this split: two reads can be right for every element and still need different orders.
 
-Not relevant: an unknown add of an element that nobody saw there. Take all such adds out of a linearization: the element
-is then there less often, which only they asked for who saw it. For an unknown remove of an element that nobody missed,
-likewise.
+An indeterminate add can be dropped if nobody saw its element, and an indeterminate remove if nobody missed it.
 
-A set has each element once. A read that shows one twice is not taken for a read of the elements without it: no state of
-a set explains it.
+A read that returns an element twice matches no state.
 """
 
 from __future__ import annotations
@@ -25,7 +20,7 @@ from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State,
 
 Elements = frozenset[Value]
 MOST_OPEN: Final = 7
-"""How many elements may have been present or not when a beginning was cut off."""
+"""The maximum number of elements whose presence may be unknown where a history is cut."""
 
 
 class Set(Model):
@@ -72,8 +67,9 @@ class Set(Model):
         return "read" not in (first.f, second.f) and (first.input != second.input or first.f == second.f)
 
     def anything(self, actions: Sequence[Action]) -> Sequence[State]:
-        """What the first read to return saw; elements that were added or removed before may have been there or not. If
-        nobody read all, the same for those that somebody looked up."""
+        """Returns the first read's result, with each element that changed before it either present or absent. If there
+        is no read, the same applies to the elements that `contains` asked about.
+        """
         reads = [a for a in actions if a.certain and a.call.f == "read"]
         if reads:
             first = min(reads, key=lambda read: read.returned)
@@ -90,7 +86,7 @@ class Set(Model):
         return found
 
     def relevant(self, actions: Sequence[Action]) -> Sequence[Action]:
-        seen, missed, snapshots = _looked_at(actions)
+        seen, missed, snapshots = _observations(actions)
         everywhere = frozenset.intersection(*snapshots) if snapshots else None
 
         def matters(action: Action) -> bool:
@@ -110,8 +106,8 @@ class Set(Model):
         return tuple(parts.values())
 
 
-def _looked_at(actions: Sequence[Action]) -> tuple[set[Value], set[Value], list[Elements]]:
-    """Elements that somebody saw, elements that somebody looked up and missed, and everything that was read at once."""
+def _observations(actions: Sequence[Action]) -> tuple[set[Value], set[Value], list[Elements]]:
+    """Returns the elements that were seen, those that `contains` missed, and the results of whole reads."""
     seen: set[Value] = set()
     missed: set[Value] = set()
     snapshots: list[Elements] = []
@@ -133,7 +129,7 @@ def _read(elements: Sequence[Any]) -> Value:
 
 
 def shown_twice(call: Call) -> Value | None:
-    """The first element that a read shows more than once."""
+    """Returns the first element that a read contains more than once."""
     if call.f != "read" or not isinstance(call.output, tuple):
         return None
     elements: tuple[Value, ...] = call.output

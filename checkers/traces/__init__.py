@@ -1,4 +1,4 @@
-"""Safety inside the nodes, judged from their traces: problems that clients may never have had the luck to see.
+"""Checks Raft's safety properties on node traces, which can reveal violations that no client observed.
 
 Everything here follows from what every node writes about itself (docs/reference/trace-format.md):
 
@@ -7,9 +7,9 @@ Everything here follows from what every node writes about itself (docs/reference
     kept.py        what was on a node's disk stays there, unless a fault has changed it (disks.py)
     terms.py       terms never go back along a log, so what was removed from one stays away
     states.py      nodes that have applied the same index have applied the same entries, and their snapshots are equal
-    members.py     nodes with the same log go by the same members
+    members.py     nodes with the same log use the same configuration
 
-A false alarm would be worse than a miss: each rule says why nothing but a mistake can break it.
+A false alarm would be worse than a miss: each rule says why nothing but a bug can break it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from raftstorm.checkers.traces.terms import revived_entries
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MOST_ANOMALIES = 10
-"""Of one kind: one lost entry changes every hash after it, and the first few show everything."""
+"""One lost entry changes every later hash, so only the first few anomalies are useful."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ class ElectionSafety:
 
 @dataclass(frozen=True)
 class StateMachineSafety:
-    """What the log makes of a node: its state, and the members that it goes by."""
+    """Checks that nodes with the same log have the same state and configuration."""
 
     name: str = "state-machine-safety"
 
@@ -53,15 +53,17 @@ class StateMachineSafety:
         indexes = compared(checkpoints(traces))
         result.details |= {"indexes_compared": indexes, "snapshots_compared": compared(snapshots(traces))}
         if not indexes and len(traces) > 1 and result.verdict is Verdict.VALID:
-            result.verdict, result.reason = Verdict.UNKNOWN, "no two nodes wrote down a hash for the same index"
+            result.verdict, result.reason = Verdict.UNKNOWN, "no two nodes recorded a hash for the same index"
         return result
 
 
 @dataclass(frozen=True)
 class LeaderSafety:
-    """What must hold for leaders' logs, and for those of the nodes that a leader relies on. It only uses lengths and
-    terms, since traces do not have the logs' content. The fifth property, log matching, is checked by the hashes of the
-    applied entries (StateMachineSafety), as far as they were applied."""
+    """Checks leader append-only, leader completeness and log durability.
+
+    Traces contain only lengths and terms. StateMachineSafety covers log matching, through the hashes of applied
+    entries.
+    """
 
     name: str = "leader-safety"
 
@@ -76,7 +78,7 @@ class LeaderSafety:
 def _result(name: str, traces: Traces, anomalies: list[Anomaly]) -> Result:
     records = sum(len(trace) for trace in traces.values())
     if not records:
-        return Result(checker=name, verdict=Verdict.UNKNOWN, reason="there are no traces of the nodes")
+        return Result(checker=name, verdict=Verdict.UNKNOWN, reason="there are no node traces")
     return Result(
         checker=name,
         verdict=Verdict.INVALID if anomalies else Verdict.VALID,

@@ -1,4 +1,4 @@
-"""Whose disks can be judged: nobody can say what is left where a fault has changed files on purpose."""
+"""Excludes nodes from durability checks if a fault deliberately modified their files."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _KEEP_DISKS: Final = frozenset(
 )
 """Kinds of fault that change nothing that is on a disk. (A replaced machine shows in its trace.)"""
 _FAILING: Final = frozenset({"slow", "full", "write-fails", "sync-fails", "read-fails"})
-"""Disk faults that do not, either."""
+"""Disk faults that leave the stored data intact."""
 
 
 def with_sound_disks(traces: Traces, nemesis: Sequence[Event]) -> Traces:
-    """Those of the nodes whose files nobody has changed. A kind of fault that others have added may do anything."""
+    """Returns the traces of nodes with intact disks. Plug-in faults are assumed to modify them."""
     changed: set[str] = set()
     for event in nemesis:
         value = event.value if isinstance(event.value, dict) else {}

@@ -1,4 +1,4 @@
-"""Who leads, and what a node promises for a term."""
+"""Checks that a term has at most one leader, that terms never decrease, and that a node votes once per term."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def broken_promises(traces: Traces) -> Iterator[Anomaly]:
         term, pid = 0, None
         votes: dict[int, str] = {}
         for record in trace:
-            # Of a killed process the last line may be torn, and the next one's first line, its start, with it.
+            # A kill can tear the last line, which also destroys the next process's start record.
             if record.get("event") == START or record.get("pid") != pid:
                 term, votes, pid = 0, {}, record.get("pid")
             if record["term"] < term:

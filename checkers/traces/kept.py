@@ -1,13 +1,11 @@
-"""What was on a node's disk stays there.
+"""Checks that nodes do not lose durable log entries.
 
-A log gets shorter only where a new leader has other entries. So two things stay:
+A log may be truncated only where a new leader has different entries. So two kinds of entry must survive, including
+across restarts:
 
-- what was committed: nobody ever has other entries there
-- what came from the leader of the current term, until there is a newer term: a log that ends with an entry of that term
-  is that leader's own log up to there. A node that has removed something for a newer leader has stored the newer term
-  before
-
-Both hold across restarts too, for what was on the node's disk by then.
+- committed entries, since no leader has different ones;
+- entries from the current term's leader, until the node stores a newer term. A log that ends with an entry of that
+  term is a prefix of the leader's log.
 """
 
 from __future__ import annotations
@@ -19,22 +17,20 @@ from raftstorm.checkers.traces.lines import START, Traces
 from raftstorm.checkers.verdict import Anomaly
 
 _UNPROVEN: Final = frozenset({START, "stop"})
-"""At a start, and until the next line, what was recovered counts as durable, though a kill may have left it in the
-kernel's memory only, and then a power failure can still take it."""
+"""Events whose durable index is unreliable: data recovered after a kill may exist only in the page cache."""
 
 
 class Held(NamedTuple):
-    """What a node's log must have, as far as it has said."""
+    """The log prefix that a node must retain, according to its trace so far."""
 
     committed: int = 0
-    """Up to there the log was known to be committed, and on its disk."""
+    """The highest index known to be both committed and durable."""
     led: int = 0
-    """Up to there it was on its disk, and the log of the leader"""
+    """The highest durable index known to match the log of the leader of `term`."""
     term: int = 0
-    """of this term."""
 
     def then(self, line: Mapping[str, Any]) -> Held:
-        """After one more line of the same trace."""
+        """Updates the prefix with the next trace record."""
         durable, term = line.get("durable_index"), line["term"]
         if durable is None or line.get("event") in _UNPROVEN:
             return self
@@ -44,7 +40,7 @@ class Held(NamedTuple):
         return Held(max(self.committed, min(durable, line.get("commit", 0))), led, term)
 
     def least(self, term: int) -> int:
-        """The log's last index, at least, in a line of this term."""
+        """Returns the minimum last index for a record of this term."""
         return max(self.committed, self.led) if term <= self.term else self.committed
 
 
@@ -69,11 +65,10 @@ def _lost(node: str, held: Held, least: int, line: Mapping[str, Any]) -> Anomaly
 
 
 def held_by(node: str, trace: Sequence[Mapping[str, Any]]) -> Iterator[tuple[Held, Mapping[str, Any]]]:
-    """Each line, with what the ones before it promise. After a line that breaks it the node has promised nothing, so
-    that each loss is reported once."""
+    """Yields each record with the prefix that it must retain. Resets after a loss, so each is reported once."""
     held, pid = Held(), None
     for line in trace:
-        if _begins_anew(node, line, pid):
+        if _may_be_replaced(node, line, pid):
             held = Held()
         yield held, line
         least = held.least(line["term"])
@@ -82,9 +77,10 @@ def held_by(node: str, trace: Sequence[Mapping[str, Any]]) -> Iterator[tuple[Hel
         held, pid = held.then(line), line.get("pid")
 
 
-def _begins_anew(node: str, line: Mapping[str, Any], pid: Any) -> bool:
-    """Whether nothing is known of what its disk must have: its machine was replaced, and the new one starts with an
-    empty log, and as no voter. Or its process's first line, which tells, was lost behind a torn one."""
+def _may_be_replaced(node: str, line: Mapping[str, Any], pid: Any) -> bool:
+    """Returns True if the machine was replaced (it starts empty, as a non-voter), or may have been because the start
+    record was lost.
+    """
     if line.get("event") != START:
         return bool(line.get("pid") != pid)
     return not line.get("last_index") and node not in line.get("voters", ())

@@ -1,4 +1,4 @@
-"""Leaders' logs, by their lengths."""
+"""Checks leader append-only and leader completeness, using the lengths of logs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The lines that nodes have written about themselves."""
+"""Types and iteration for node trace records."""
 
 from __future__ import annotations
 

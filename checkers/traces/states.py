@@ -1,4 +1,4 @@
-"""What nodes have applied, by the running hashes of all entries; and what became of it, by the digests of snapshots."""
+"""Compares the nodes' state machines by the running hashes of applied entries and by snapshot digests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 class Told(NamedTuple):
-    """What a node had when it had applied this entry."""
+    """A node's digest after it applied the given entry."""
 
     node: str
     entry: int
@@ -28,7 +28,6 @@ def different_states(traces: Traces) -> Iterator[Anomaly]:
 
 
 def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
-    """A node makes its own, at any index, or gets a leader's."""
     for one, other, who in _differences(snapshots(traces)):
         yield Anomaly(
             kind="different-snapshots",
@@ -38,10 +37,10 @@ def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
         )
 
 
-def compared(told: Iterable[Told]) -> int:
-    """At how many indexes several nodes can be compared."""
+def compared(digests: Iterable[Told]) -> int:
+    """Counts the indexes for which several nodes recorded a digest."""
     seen: dict[int, set[str]] = {}
-    for node, index, _ in told:
+    for node, index, _ in digests:
         seen.setdefault(index, set()).add(node)
     return sum(len(nodes) > 1 for nodes in seen.values())
 
@@ -61,11 +60,11 @@ def snapshots(traces: Traces) -> Iterator[Told]:
             yield Told(node, snapshot["index"], snapshot["digest"])
 
 
-def _differences(told: Iterable[Told]) -> Iterator[tuple[Told, Told, str]]:
-    """For each node the first: what another one had there, what it had itself, and who they are."""
+def _differences(digests: Iterable[Told]) -> Iterator[tuple[Told, Told, str]]:
+    """Yields each node's first mismatch: the earlier digest, its own, and a description of the two nodes."""
     first: dict[int, Told] = {}
     reported: set[str] = set()
-    for other in told:
+    for other in digests:
         one = first.setdefault(other.entry, other)
         if other.digest != one.digest and other.node not in reported:
             reported.add(other.node)

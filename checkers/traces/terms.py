@@ -1,7 +1,7 @@
-"""Terms never go back along a log, so what a leader has removed from one stays away.
+"""Detects truncated log entries that reappear after a snapshot or restart.
 
-A node whose log ends in an older term than something that is committed in it has the end of another log: entries that
-had been replaced, and came back behind a snapshot or with a restart.
+Terms never decrease along a log. If a log ends in an older term than one of its committed entries, its tail consists of
+entries that had been replaced.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ def revived_entries(traces: Traces) -> Iterator[Anomaly]:
 
 class _Entry(NamedTuple):
     term: int
-    place: int
-    """Its index."""
+    position: int
+    """The entry's log index."""
 
 
 class _Committed:
@@ -52,25 +52,25 @@ class _Committed:
             known = most[line["term"]] if term == line["term"] else line.get("commit", 0)
             if term is not None and 0 < index <= known:
                 entries.add(_Entry(term, index))
-        ordered = sorted(entries, key=lambda entry: entry.place)
-        self._indexes = [entry.place for entry in ordered]
+        ordered = sorted(entries, key=lambda entry: entry.position)
+        self._indexes = [entry.position for entry in ordered]
         self._newest = [*accumulate(ordered, max)]
-        """Up to each index, the one of the highest term."""
+        """For each index, the entry with the highest term up to it."""
 
     def later_than(self, line: Mapping[str, Any], index: int) -> _Entry | None:
-        """An entry of a later term than the log's last one, though the log has it: it is committed up to `index`."""
-        place = bisect_right(self._indexes, index)
+        """Returns an entry committed at or before `index` whose term exceeds the record's last term."""
+        position = bisect_right(self._indexes, index)
         last_term = line.get("last_term")
-        if not place or last_term is None or self._newest[place - 1].term <= last_term:
+        if not position or last_term is None or self._newest[position - 1].term <= last_term:
             return None
-        return self._newest[place - 1]
+        return self._newest[position - 1]
 
 
 def _revived(node: str, line: Mapping[str, Any], later: _Entry) -> Anomaly:
     return Anomaly(
         kind="revived-entries",
         text=f"{node}'s log ended with entry {line['last_index']} of term {line['last_term']}, though it had all that "
-        f"was committed up to entry {later.place}, which is of term {later.term}: terms never go back along a log, so "
+        f"was committed up to entry {later.position}, which is of term {later.term}: terms never fall along a log, so "
         "its last entries had been replaced (log matching, Raft paper, figure 3)",
-        details={"node": node, "term": line["term"], "index": line["last_index"], "committed": later.place},
+        details={"node": node, "term": line["term"], "index": line["last_index"], "committed": later.position},
     )

@@ -74,7 +74,7 @@ class Cluster:
 
     def elect(self, node: Node) -> None:
         """By a majority of all whose logs are not ahead of its own, in a term that nobody knows yet. Changes of the
-        members change no majority here: only what nodes write is judged."""
+        members change no majority here: only what nodes write is checked."""
         voters = [other for other in self.nodes.values() if other.end <= node.end]
         if len(voters) <= len(NODES) // 2:
             return

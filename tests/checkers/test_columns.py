@@ -1,4 +1,4 @@
-"""Operations as columns are what `pair` makes of the same events, and what does not pair is told in the same words."""
+"""Columnar pairing gives the same operations and errors as `pair`."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def events(seed: int) -> list[Event]:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_columns_are_what_pair_makes(seed: int) -> None:
+def test_columns_match_pair(seed: int) -> None:
     same_as(Operations.paired(events(seed)), list(pair(events(seed))))
 
 
@@ -73,11 +73,11 @@ def write(index: int, kind: EventType, process: int | str = 0, key: str = "k") -
 @pytest.mark.parametrize(
     ("wrong", "why"),
     [
-        (write(LONG, EventType.OK), "process 0 completes what it never invoked"),
+        (write(LONG, EventType.OK), "process 0 completes an operation that it never invoked"),
         (write(LONG, EventType.INVOKE, "n1"), "process 'n1' is neither a number nor 'nemesis'"),
     ],
 )
-def test_what_does_not_pair_is_told(wrong: Event, why: str) -> None:
+def test_unpaired_events_are_reported(wrong: Event, why: str) -> None:
     good = [write(at, EventType.OK if at % 2 else EventType.INVOKE) for at in range(LONG)]
     with pytest.raises(Unpaired):
         Operations.paired([*good, wrong])
@@ -86,7 +86,7 @@ def test_what_does_not_pair_is_told(wrong: Event, why: str) -> None:
     assert (caught.value.line, caught.value.why) == (LONG + 1, why)
 
 
-def test_a_completion_of_another_key_is_told() -> None:
+def test_a_mismatched_key_is_reported() -> None:
     good = [write(at, EventType.OK if at % 2 else EventType.INVOKE) for at in range(LONG)]
     good[-1] = write(LONG - 1, EventType.OK, key="j")
     with pytest.raises(HistoryError, match="process 0 completes write of j, not its write of k"):

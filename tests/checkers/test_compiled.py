@@ -1,4 +1,4 @@
-"""Compiled functions work wherever they are: what cannot be kept on disk is compiled anew."""
+"""Compiled functions work even if their cache is unusable."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ print(compiled(double)(21), len(kept()))
 numba looks on the disk again."""
 
 
-def test_without_a_folder_for_it() -> None:
+def test_without_a_cache_directory() -> None:
     """A function of no file has none."""
     names: dict[str, Any] = {}
     exec("def double(number): return 2 * number", names)
     assert compiled(names["double"])(21) == 42
 
 
-def test_what_is_kept_and_what_cannot_be(tmp_path: Path) -> None:
+def test_full_and_corrupt_caches(tmp_path: Path) -> None:
     """In a process of its own, for which alone the disk is full."""
     script, kept = tmp_path / "script.py", tmp_path / "kept"
     script.write_text(SCRIPT)

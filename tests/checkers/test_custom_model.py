@@ -57,6 +57,15 @@ def test_verdicts_and_counterexamples_match_brute_force() -> None:
     assert 30 < valid < 170
 
 
+def test_a_late_failure_is_shown_with_its_neighbors() -> None:
+    calls = sequential(*(("next", None, min(at, 499)) for at in range(600)))
+    model = SimpleNamespace(initial=0, step=lambda state, op: (op.output == state, state + 1))
+    [anomaly] = raftstorm.check(native(calls).encode(), model).anomalies
+    assert (anomaly.operations, anomaly.details) == ([*range(988, 1001, 2)], {"minimal": False})
+    assert "494 earlier operations" in anomaly.text
+    assert anomaly.text.endswith("a possible state at that point is 500")
+
+
 def test_partitions_and_raw_porcupine_values() -> None:
     calls = [call._replace(key=at) for at, call in enumerate(sequential(("next", None, 0), ("next", None, 0)))]
     model = SimpleNamespace(initial=0, step=lambda state, op: (op.output == {"Value": state}, state + 1))

@@ -1,4 +1,4 @@
-"""history.jsonl: what is read back, and which line is bad."""
+"""Encoding, decoding and pairing history.jsonl."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def event(index: int, kind: str, process: int | str = 0, f: str = "write", key: 
 GOOD = b"".join(map(encode, [event(0, "invoke"), event(1, "ok"), event(2, "invoke", 1)]))
 
 
-def test_what_is_written_is_read() -> None:
+def test_round_trip() -> None:
     history = decode(GOOD)
     assert b"".join(map(encode, history.events)) == GOOD
     assert not history.cut
@@ -60,11 +60,11 @@ def test_the_same_as_other_tools_write_it(data: bytes) -> None:
 def test_empty_lines_count_as_lines() -> None:
     history = decode(b"\n" + GOOD.replace(b"\n", b"\n\n", 1))
     assert [history.line_of(at) for at in range(3)] == [2, 4, 5]
-    with pytest.raises(HistoryError, match="line 6: process 0 completes what it never invoked"):
+    with pytest.raises(HistoryError, match="line 6: process 0 completes an operation that it never invoked"):
         _ = decode(b"\n" + GOOD.replace(b"\n", b"\n\n", 1) + encode(event(3, "fail"))).operations
 
 
-def test_whether_a_cas_matched_is_not_guessed_where_every_member_is_filled_in() -> None:
+def test_null_padded_actual_is_rejected() -> None:
     """As a table written as lines has it: `actual` of every event is there, and null."""
     lines = GOOD.replace(b'"value":1', b'"value":1,"actual":null')
     assert len(decode(lines).events) == 3
@@ -83,7 +83,7 @@ def test_whether_a_cas_matched_is_not_guessed_where_every_member_is_filled_in() 
             "not an event: 'time' takes a whole number, and was given a number",
         ),
         (GOOD + b"junk\n", 4, "not an event: JSON is malformed: invalid character (byte 0)"),
-        (GOOD + encode(event(7, "invoke", 2)), 4, "index 7 where 3 belongs"),
+        (GOOD + encode(event(7, "invoke", 2)), 4, "index 7 should be 3"),
         (GOOD.replace(b"\n", b" ", 1), 1, "not an event: JSON is malformed: trailing characters (byte 82)"),
     ],
 )
@@ -97,7 +97,7 @@ def test_a_bad_line(data: bytes, line: int, why: str) -> None:
     ("events", "line", "why"),
     [
         ([event(0, "invoke"), event(1, "invoke")], 2, "process 0 invokes before its last operation completed"),
-        ([event(0, "ok")], 1, "process 0 completes what it never invoked"),
+        ([event(0, "ok")], 1, "process 0 completes an operation that it never invoked"),
         ([event(0, "invoke"), event(1, "ok", key="j")], 2, "process 0 completes write of j, not its write of k"),
         ([event(0, "invoke", "n1")], 1, "process 'n1' is neither a number nor 'nemesis'"),
     ],

@@ -92,7 +92,7 @@ def test_as_jepsen_writes_them(model: str, operations: list[Op], verdict: str, k
         ("monotonic", Op(0, "txn", "[[:append 0 1]]", "[[:append 0 1]]"), "a transaction is a list of"),
     ],
 )
-def test_what_is_none_of_their_operations_is_refused(model: str, odd: Op, why: str) -> None:
+def test_unsupported_operations_are_rejected(model: str, odd: Op, why: str) -> None:
     with pytest.raises(HistoryError) as caught:
         check_bytes(edn(odd), model)
     assert caught.value.line == 1
@@ -140,7 +140,7 @@ BRUTE_FORCE: Final[dict[str, Callable[[Random], tuple[list[Op], bool]]]] = {
 
 
 @pytest.mark.parametrize("model", BRUTE_FORCE)
-def test_against_trying_everything(model: str) -> None:
+def test_against_brute_force(model: str) -> None:
     rights: list[bool] = []
     for seed in range(150):
         operations, right = BRUTE_FORCE[model](Random(seed))

@@ -1,4 +1,4 @@
-"""The library call: models by name, and what is asked for wrongly."""
+"""The Python API: models by name, and invalid arguments."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_an_operation_that_the_model_does_not_have(model: str, row: Row, why: st
         assert (caught.value.line, caught.value.why) == (line, why)
 
 
-def test_no_time_is_unknown() -> None:
+def test_a_timeout_is_unknown() -> None:
     rows = [("append", "a", "a"), ("get", None, "a")] * 3
     result = check(history(*rows), "kv", budget=Budget(seconds_left=lambda: 0.0))
     assert (result.verdict, result.anomalies) == (Verdict.UNKNOWN, [])
@@ -92,7 +92,7 @@ OF_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "
 
 
 @pytest.mark.parametrize("row", MODELS.values(), ids=MODELS)
-def test_every_row(row: library.Model) -> None:
+def test_every_model(row: library.Model) -> None:
     """What it holds at first is accepted, nothing that was done is explained, and what it has not is refused."""
     row.accept(row.initial)
     assert row.functions
@@ -116,7 +116,7 @@ def test_where_nothing_succeeded_nothing_is_valid(row: library.Model, outcome: E
 
 
 @pytest.mark.parametrize(("mode", "verdict"), [(None, "invalid"), ("lease", "invalid"), ("stale", "valid")])
-def test_reads_are_judged_by_what_they_promise(mode: str | None, verdict: str) -> None:
+def test_reads_are_checked_by_mode(mode: str | None, verdict: str) -> None:
     """The last one reads what was overwritten."""
     events = [*history(("write", 1, 1), ("write", 2, 2), ("read", None, 1), ("read", None, 2)).events]
     events[4:6] = [msgspec.structs.replace(event, read=mode, process=1) for event in events[4:6]]

@@ -1,4 +1,4 @@
-"""Lines that are read many at a time hold what msgspec reads in each, and what it refuses is taken for no event."""
+"""Event columns hold the same data as individually decoded events."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def padded(some: list[Event]) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_large_history_is_what_a_small_one_is(seed: int) -> None:
+def test_large_and_small_histories_decode_alike(seed: int) -> None:
     some = [msgspec.structs.replace(event, index=at) for at, event in enumerate(events(seed))]
     large, small = decode(padded(some)), History(some)
     assert isinstance(large.events, Lines)

@@ -1,4 +1,4 @@
-"""Reads in several modes under one model: each by what it promised, and what promises nothing known is refused."""
+"""Splitting a history by read mode."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def history(rows: list[Row], *, names_mode_again: bool = True) -> History:
     return decode("".join(json.dumps(event) + "\n" for event in events).encode())
 
 
-def test_reads_that_promise_as_much_as_the_model_stay_with_it() -> None:
+def test_strong_reads_stay_with_the_model() -> None:
     whole = history(
         [*WRITES, (1, "read", "a", 2, "lease"), (1, "read", "a", 2, "linearizable"), (1, "read", "a", 2, None)]
     )
@@ -35,7 +35,7 @@ def test_reads_that_promise_as_much_as_the_model_stay_with_it() -> None:
 
 
 @pytest.mark.parametrize("names_mode_again", [True, False])
-def test_weaker_reads_stand_beside_the_writes_of_their_keys(names_mode_again: bool) -> None:
+def test_weak_reads_keep_the_writes_to_their_keys(names_mode_again: bool) -> None:
     rows = [*WRITES, (1, "read", "a", 1, "sequential"), (2, "read", "a", 2, "linearizable")]
     found = parted(history(rows, names_mode_again=names_mode_again), "cas-register")
     assert found.weaker is not None
@@ -46,10 +46,10 @@ def test_weaker_reads_stand_beside_the_writes_of_their_keys(names_mode_again: bo
 @pytest.mark.parametrize(
     ("model", "mode", "sentence"),
     [
-        ("set", "stale", "line 7: a stale read promises less than a set is judged by"),
-        ("register", "eventual", "line 7: a read asked for as 'eventual', where there are linearizable, lease"),
+        ("set", "stale", "line 7: the set model cannot check stale reads"),
+        ("register", "eventual", "line 7: unknown read mode 'eventual': choose from linearizable, lease"),
     ],
 )
-def test_what_cannot_be_judged_is_refused(model: str, mode: str, sentence: str) -> None:
+def test_unsupported_modes_are_rejected(model: str, mode: str, sentence: str) -> None:
     with pytest.raises(HistoryError, match=sentence):
         parted(history([*WRITES, (1, "read", "a", 1, mode)]), model)

@@ -115,6 +115,8 @@ HEADER = "process,f,value,start,end"
         (f"{HEADER}\n0,write,1,1700000000,1700000000.000000001\n1,read,0,1700000000.000000002,1700000001", "<invalid>"),
         (f"{HEADER}\n0,write,1,2024-01-01T01:00:00+01:00,2024-01-01T01:00:01+01:00\n1,read,0,2024-01-01 00:00:02Z,"
          "2024-01-01 00:00:03Z", "<invalid>"),
+        ("op;value;start;end\nwrite;1;800;900\nread;0;1.100;1.200", "line 3: 1.100 may contain a thousands separator"),
+        (f"{HEADER}\n0.0,write,1,5e-05,0.5\n1.0,read,0,1,2", "<invalid>"),
         ("op;value;start;end\nwrite;1;0,5;0,75\nread;0;0,8;1", "<invalid>"),
         (f"{HEADER}\n0,write,1,1.7E+18,1.7E+18", "line 2: cannot read the time '1.7E+18'"),
         (f"{HEADER}\n0,write,1,5,4", "line 2: the operation ends before it starts"),

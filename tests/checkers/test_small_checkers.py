@@ -1,4 +1,4 @@
-"""Statistics, fault coverage, invented values, traces, and judging itself: tables of both sides."""
+"""Statistics, fault coverage, invented values, traces, server logs and the checker runner."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ WRITE: Row = (0, "w", "x", 1, "ok", 1)
         ([Verdict.UNKNOWN, Verdict.INVALID, Verdict.VALID], Verdict.INVALID),
     ],
 )
-def test_together(verdicts: list[Verdict], together: Verdict) -> None:
+def test_merge(verdicts: list[Verdict], together: Verdict) -> None:
     assert merge(verdicts) is together
 
 
@@ -135,7 +135,7 @@ def test_election_safety(traces: Traces, kinds: list[str]) -> None:
     assert [anomaly.kind for anomaly in result.anomalies] == kinds
 
 
-def test_a_new_process_may_have_forgotten_a_term_that_it_told_nobody() -> None:
+def test_a_restart_may_forget_an_unannounced_term() -> None:
     """Its first line, the start, may be lost behind a torn one."""
     before, after = trace((2, "follower", "n1", 3, "aa"), (1, "follower", None, 3, "aa"))
     result = ElectionSafety().check(Recording(History([]), {"n1": [before | {"pid": 7}, after | {"pid": 8}]}), Budget())
@@ -228,7 +228,7 @@ def test_node_logs(log: str, verdict: Verdict) -> None:
     assert (result.verdict, len(result.anomalies)) == (verdict, int(verdict is Verdict.INVALID))
 
 
-def test_a_server_that_refuses_what_the_nemesis_has_damaged_is_right_to() -> None:
+def test_refusing_a_corrupted_disk_is_valid() -> None:
     line = "10:00:01 n1 CRITICAL node: cannot start from what is stored: wal-1, byte 17"
     evidence = {"n1": {"starts": False, "refuses": line}, "n2": {"starts": True}}
     begin = Event(index=0, time=5, process="nemesis", type=EventType.OK, f="disk", value={}, evidence=evidence)
@@ -240,7 +240,7 @@ def test_a_server_that_refuses_what_the_nemesis_has_damaged_is_right_to() -> Non
     assert NodeLogs().check(Recording(History([begin]), logs={"n2": f"{line}\n"}), Budget()).verdict is Verdict.INVALID
 
 
-def test_node_logs_in_words_of_the_systems_own() -> None:
+def test_custom_log_patterns() -> None:
     recording = Recording(
         History([]), logs={"n1": "BAD thing\nBAD thing, as planned\n", "n2": "panic: no pattern here\n"}
     )

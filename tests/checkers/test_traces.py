@@ -1,4 +1,4 @@
-"""What traces tell of logs and members, from both sides: nodes that keep every rule, and one that breaks one."""
+"""Trace checkers on correct clusters and on clusters with one faulty node."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def grown(seed: int) -> tuple[Cluster, Random]:
     return cluster, rng
 
 
-def test_nodes_that_keep_every_rule() -> None:
+def test_correct_nodes() -> None:
     restarts = 0
     for seed in SEEDS:
         cluster, _ = grown(seed)
@@ -84,7 +84,7 @@ def removed_behind_a_snapshot(cluster: Cluster) -> tuple[Node, list[Any]] | None
     return None
 
 
-def test_a_node_that_has_again_what_was_removed_from_its_log() -> None:
+def test_truncated_entries_reappear() -> None:
     caught = revived = 0
     for seed in range(100):
         cluster = Cluster(Random(seed))
@@ -101,7 +101,7 @@ def test_a_node_that_has_again_what_was_removed_from_its_log() -> None:
     assert caught > 0.4 * revived > 10  # the rest takes a line that tells which term had taken their place
 
 
-def test_a_node_that_goes_by_other_members_than_its_log_says() -> None:
+def test_configuration_differs_from_the_log() -> None:
     caught = 0
     for seed in SEEDS:
         cluster, rng = grown(seed)
@@ -118,7 +118,7 @@ def test_a_node_that_goes_by_other_members_than_its_log_says() -> None:
     assert caught > len(SEEDS) / 4
 
 
-def test_a_node_whose_snapshot_is_another_than_that_of_others() -> None:
+def test_snapshots_differ() -> None:
     caught = 0
     for seed in range(100):
         cluster, rng = grown(seed)
@@ -192,7 +192,7 @@ def fault(kind: str, **value: Any) -> Event:
         "from version 0.1.0",
     ],
 )
-def test_what_a_disk_must_still_have(trace: list[Line], expected: list[str]) -> None:
+def test_durable_prefix(trace: list[Line], expected: list[str]) -> None:
     assert kinds({"n1": trace}) == expected
 
 
@@ -210,14 +210,14 @@ def test_disks_that_were_changed_on_purpose(faults: list[Event], is_judged: bool
     assert kinds({"n1": [BEFORE, RESTARTED]}, faults) == ["lost-entries"] * is_judged
 
 
-def test_a_new_machine_goes_by_its_own_members_until_its_log_has_others() -> None:
+def test_a_replacement_uses_its_bootstrap_configuration() -> None:
     known = [line("interval", 4, index, index, index, 4) for index in (5, 6)]
     joins = [line("start", 0, 0, 0, 0, 0, voters=["n1"]), line("role", 4, 0, 0, 5, 4, voters=["n1"])]
     assert kinds({"n1": known, "n2": joins}) == []
     assert kinds({"n1": known, "n2": [*joins, line("role", 4, 0, 6, 6, 4, voters=["n2"])]}) == ["different-members"]
 
 
-def test_a_loss_in_words() -> None:
+def test_loss_text() -> None:
     loss, members = found({"n1": [BEFORE, RESTARTED, RESTARTED | {"voters": ["n1"], "learners": ["n2"]}]})
     assert loss.text == (
         "n1 had its log on its disk up to index 90, which was committed, and started again with a log up to index 1 "

@@ -1,5 +1,4 @@
-"""`raftstorm check` and `raftstorm export` on files: verdicts, the object for programs, and input that is not what it
-claims to be."""
+"""`raftstorm check` and `raftstorm export` on files: verdicts, JSON output and invalid input."""
 
 from __future__ import annotations
 
@@ -80,8 +79,8 @@ TXN = """{:process 0 :type :invoke :f :txn :value [[:w :x 1]]}
     ],
 )
 def test_verdicts(text: str, arguments: list[str], code: int, format_: str, capsys: pytest.CaptureFixture[str]) -> None:
-    found, said, _ = checked(capsys, text, *arguments)
-    assert (found, said["format"], said["model"], said["source"]) == (code, format_, arguments[1], "history")
+    found, output, _ = checked(capsys, text, *arguments)
+    assert (found, output["format"], output["model"], output["source"]) == (code, format_, arguments[1], "history")
 
 
 def several_modes(mode_of_last: str) -> str:
@@ -107,30 +106,30 @@ def several_modes(mode_of_last: str) -> str:
 
 
 @pytest.mark.parametrize(("mode", "code"), [("linearizable", 1), ("sequential", 0), ("stale", 0)])
-def test_each_of_several_read_modes_is_judged_by_its_own_promise(
-    mode: str, code: int, capsys: pytest.CaptureFixture[str]
-) -> None:
-    found, said, err = checked(capsys, several_modes(mode))
+def test_each_read_mode_has_its_own_guarantee(mode: str, code: int, capsys: pytest.CaptureFixture[str]) -> None:
+    found, output, err = checked(capsys, several_modes(mode))
     assert found == code, err
-    names = [checker["checker"] for checker in said["checkers"]]
+    names = [checker["checker"] for checker in output["checkers"]]
     assert "register: read-consistency (stale reads)" in names
     assert "register: linearizable (linearizable reads)" in names
-    assert {a["checker"].rpartition(" (")[2] for a in said["anomalies"]} == ({"linearizable reads)"} if code else set())
+    assert {a["checker"].rpartition(" (")[2] for a in output["anomalies"]} == (
+        {"linearizable reads)"} if code else set()
+    )
 
 
-def test_a_read_mode_that_there_is_not(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_read_mode(capsys: pytest.CaptureFixture[str]) -> None:
     code, _, err = checked(capsys, several_modes("stale").replace("sequential", "eventual"))
     assert code == 3
     assert "unknown read mode eventual: choose from linearizable, lease, sequential, stale." in err
 
 
-def test_the_object_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
-    _, said, _ = checked(capsys, "\n\n" + EDN, "--model", "register")
-    assert said["verdict"] == "invalid"
-    assert said["operations"] == {"total": 2, "ok": 2, "fail": 0, "info": 0}
-    assert "zones" in said["algorithm"]
-    assert isinstance(said["seconds"], float)
-    (anomaly,) = said["anomalies"]
+def test_json_output(capsys: pytest.CaptureFixture[str]) -> None:
+    _, output, _ = checked(capsys, "\n\n" + EDN, "--model", "register")
+    assert output["verdict"] == "invalid"
+    assert output["operations"] == {"total": 2, "ok": 2, "fail": 0, "info": 0}
+    assert "zones" in output["algorithm"]
+    assert isinstance(output["seconds"], float)
+    (anomaly,) = output["anomalies"]
     assert (anomaly["kind"], anomaly["operations"], anomaly["lines"]) == ("read-of-never-written-value", [2], [5])
     assert "process 1 read 2" in anomaly["text"]
 
@@ -215,13 +214,13 @@ def test_a_report_that_cannot_be_written(capsys: pytest.CaptureFixture[str]) -> 
     ],
 )
 def test_bad_input(text: str | bytes, arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
-    code, said, err = checked(capsys, text, *arguments)
-    assert (code, said) == (3, {})
+    code, output, err = checked(capsys, text, *arguments)
+    assert (code, output) == (3, {})
     assert sentence in err
     assert len(err.strip().splitlines()) == 1
 
 
-def test_no_time_is_unknown(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_timeout_is_unknown(capsys: pytest.CaptureFixture[str]) -> None:
     assert checked(capsys, APPENDS + KV, "--model", "kv", "--time-limit", "0.000001")[0] == 2
 
 
@@ -231,7 +230,7 @@ def test_no_such_file(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_a_run_by_a_model(capsys: pytest.CaptureFixture[str]) -> None:
-    """What it was judged before is left as it is."""
+    """What it was checked before is left as it is."""
     folder = Path("results/runs/one")
     folder.mkdir(parents=True)
     (folder / "history.jsonl").write_text(OURS)
@@ -268,13 +267,13 @@ def recorded() -> Iterator[Any]:
 @pytest.mark.parametrize(("path", "model", "initial", "verdict"), list(recorded()))
 def test_recorded(path: str, model: str, initial: str, verdict: str, capsys: pytest.CaptureFixture[str]) -> None:
     code = command("check", path, "--model", model, "--initial", initial, "--json")
-    said = json.loads(capsys.readouterr().out)
-    assert (said["verdict"], code) == (verdict, {"valid": 0, "invalid": 1}[verdict])
+    output = json.loads(capsys.readouterr().out)
+    assert (output["verdict"], code) == (verdict, {"valid": 0, "invalid": 1}[verdict])
     assert command("export", path, "--out", "again.edn") == 0
     assert command("check", "again.edn", "--model", model, "--initial", initial) == code
 
 
-def test_times_that_are_no_runs_make_no_endless_report(tmp_path: Path) -> None:
+def test_wall_clock_times_give_a_small_report(tmp_path: Path) -> None:
     wall = OURS.replace('"time": ', '"time": 17640000000000000')
     path, page = tmp_path / "wall.jsonl", tmp_path / "page.html"
     path.write_text(wall)

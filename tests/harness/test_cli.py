@@ -231,10 +231,10 @@ def test_a_truncated_last_line_is_ignored(capsys: pytest.CaptureFixture[str], tm
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        (INVOKE + "not json\n" + OK, "line 2: not an event"),
-        (INVOKE + INVOKE, "line 2: index 0 where 1 belongs"),
-        (OK.replace('"index":1', '"index":0'), "line 1: process 0 completes what it never invoked"),
-        (INVOKE.replace("invoke", "begun"), "line 1: not an event"),
+        (INVOKE + "not json\n" + OK, "line 2: not JSON"),
+        (INVOKE + INVOKE, "line 2: process 0 invokes before its last operation completed"),
+        (OK.replace('"index":1', '"index":0'), "line 1: process 0 completes a"),
+        (INVOKE.replace("invoke", "begun"), "line 1: type 'begun' is not one of"),
     ],
 )
 def test_a_bad_line_is_named(text: str, sentence: str, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

@@ -36,7 +36,7 @@ def test_every_encoding_that_says_which_it_is(tmp_path: Path, data: bytes) -> No
     ("data", "sentence"),
     [
         (TEXT.encode("cp1252"), "cannot be read at line 1: it is not UTF-8: save it as UTF-8."),
-        ("a = 1\nb = 2".encode("utf-16-le"), "cannot be read at line 1: a NUL byte, so this is no text."),
+        ("a = 1\nb = 2".encode("utf-16-le"), "cannot be read at line 1: a NUL byte, so this is not a text file."),
         (b"a = " + b"[" * 5000, "has too many brackets inside each other."),
         (b"a = 1\nb" + b" . b" * 200_000 + b" = 1", f"has a key of more than {MOST_PARTS} parts at line 2."),
         (b"['a'" + b'."a"' * MOST_PARTS + b"]", f"has a key of more than {MOST_PARTS} parts at line 1."),

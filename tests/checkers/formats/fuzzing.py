@@ -5,7 +5,7 @@
 An input is a small history of some format, changed a few times: bytes and lines are dropped, doubled, swapped and
 replaced, tokens of all formats put in, brackets piled up, the end cut off; or it is nothing but such tokens, or bytes
 at random. Each is read as every format in turn, and by detection. A reader that takes it must give a history that can
-be paired, judged by its values, written and read again.
+be paired, checked against its values, written and read again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""EDN: what text means which data, and on which line bad text is bad."""
+"""EDN parsing: values, line numbers and errors."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_lines_of_elements() -> None:
     ("text", "line", "why"),
     [
         ("[1\n 2", 2, "expected ] before the end of the input"),
-        ("[1\n 2)", 2, ") where ] belongs"),
+        ("[1\n 2)", 2, "expected ], found )"),
         ("{:a\n 1 :b}", 1, "a map with a key that has no value"),
         ('"\nopen', 1, "'\"\\nopen' is not EDN"),
         ("1\n12ab", 2, "'12ab' is not EDN"),

@@ -1,4 +1,4 @@
-"""What is written for Knossos and Elle: the words, and that the verdict stays what it was."""
+"""The exporter: its output, and that verdicts survive a round trip."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def exported(*events: Event, key: str | None = None) -> list[str]:
         ),
     ],
 )
-def test_words(before: Event, after: str) -> None:
+def test_exported_fields(before: Event, after: str) -> None:
     asked = event(0, "invoke", before.f, before.value, process=before.process)
     lines = exported(before) if before.index == 0 else exported(asked, before)
     assert lines[before.index].removesuffix("]") == after.removesuffix("]")
@@ -78,7 +78,7 @@ def test_values(value: Any, text: str) -> None:
     assert edn(value) == text
 
 
-def test_values_that_look_like_pairs_are_none() -> None:
+def test_pair_like_values_are_not_keys() -> None:
     values = {"write": [1, 2], "cas": [1, [1, 2]]}
     before = [event(at, "invoke", f, value, process=at, key="x") for at, (f, value) in enumerate(values.items())]
     after, _ = read(b"".join(jepsen_edn(History(before))))
@@ -104,7 +104,7 @@ VALUES = (None, 1, 2, "1", True, 1.5, [1, 2, 3], {"a": 1})
 
 
 def random_register(rng: random.Random) -> list[Event]:
-    """Operations of three processes on two keys whose answers are as likely wrong as right."""
+    """Operations of three processes on two keys whose responses are as likely wrong as right."""
     events: list[Event] = []
     busy: dict[int, Event] = {}
     for _ in range(rng.randrange(2, 16)):

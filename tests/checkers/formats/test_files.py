@@ -1,4 +1,4 @@
-"""Files as they are: packed, in other encodings, as Jepsen's store and other tools have them."""
+"""Compression, encodings, size limits and other tools' layouts."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ JSON_LOG = "".join(
         ("\n".join(json.dumps(each) for each in OURS) + "\n", "raftstorm"),
     ],
 )
-def test_of_other_tools(file: str, format: str) -> None:
+def test_formats_of_other_tools(file: str, format: str) -> None:
     assert read(file.replace("SEEN", "1").encode())[1] == format
     for seen, verdict in (("1", "valid"), ("2", "invalid")):
         assert check_bytes(file.replace("SEEN", seen).encode(), "register").verdict == verdict
@@ -82,7 +82,7 @@ def test_of_other_tools(file: str, format: str) -> None:
         lambda file: file.replace("\n", "\r").encode(),
     ],
 )
-def test_as_people_save_them(file: str, saved: Callable[[str], bytes]) -> None:
+def test_encodings_and_line_endings(file: str, saved: Callable[[str], bytes]) -> None:
     assert check_bytes(saved(file.replace("SEEN", "2")), "register").verdict == "invalid"
 
 
@@ -96,12 +96,12 @@ def test_as_people_save_them(file: str, saved: Callable[[str], bytes]) -> None:
         ("\ufeff{".encode("utf-16")[:-1], "line 1: the UTF-16 text is corrupt or truncated"),
     ],
 )
-def test_what_is_no_history(data: bytes, why: str) -> None:
+def test_binary_and_corrupt_files(data: bytes, why: str) -> None:
     with pytest.raises(HistoryError, match=why):
         read(data)
 
 
-def test_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_size_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(text, "MOST_BYTES", 1 << 22)
     for data in (gzip.compress(bytes(1 << 23), mtime=0), bytes(1 << 23)):
         with pytest.raises(HistoryError, match=r"exceeds the limit of"):
@@ -125,7 +125,7 @@ MEMBERS = ",".join(f'"k{at}":1' for at in range(3_000))
     ],
     ids=["flat", "nested", "line", "array"],
 )
-def test_an_event_that_is_too_much(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_event_size_limit(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (edn, objects, raftstorm):
         monkeypatch.setattr(module, "MOST_EVENT_BYTES", 1 << 12)
     monkeypatch.setattr(edn, "MOST_VALUES", 1 << 10)

@@ -1,4 +1,4 @@
-"""Foreign histories: events out of lines, and errors with their lines."""
+"""The Jepsen log and EDN readers, and their error messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The importers meet bytes that nobody wrote as a history (fuzzing.py has the command for a million of them)."""
+"""Readers handle arbitrary bytes. fuzzing.py runs the same checks at scale."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ def test_any_bytes(data: bytes, format: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_changed_histories(seed: int) -> None:
+def test_mutated_histories(seed: int) -> None:
     for data in inputs(seed, 100):
         for format in FORMATS:
             assert outcome(data, format) in ("history", "refused")
 
 
 @pytest.mark.parametrize("data", SEEDS, ids=range(len(SEEDS)))
-def test_what_is_changed_was_a_history(data: bytes) -> None:
+def test_seed_inputs_are_valid(data: bytes) -> None:
     assert outcome(data, "auto") == "history"
 
 
 @pytest.mark.slow
-def test_many_changed_histories() -> None:
+def test_many_mutated_histories() -> None:
     for data in inputs(7, 50_000):
         for format in FORMATS:
             assert outcome(data, format) in ("history", "refused")

@@ -1,4 +1,4 @@
-"""Keys inside values: told by all events together, or asked for; never guessed."""
+"""Keys inside values are inferred or specified, never guessed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ Keyed = list[tuple[str | None, Any]]
 
 
 def history(*operations: str) -> bytes:
-    """Of words like `write [7 1]`, `fail:write [7 1]`, or `read [7 nil] -> [7 1]` where the answer is another value."""
+    """Of words like `write [7 1]`, `fail:write [7 1]`, or `read [7 nil] -> [7 1]` where the response is another
+    value."""
     lines = []
     for process, operation in enumerate(operations):
         name, _, value = operation.partition(" ")
@@ -49,7 +50,7 @@ def keys_and_values(data: bytes, keyed: bool | None = None) -> Keyed:
         (["txn [3 [[:w 1 2]]]", "txn [4 [[:r 1]]]"], [(None, [["w", "[3,1]", 2]]), (None, [["r", "[4,1]", None]])]),
     ],
 )  # fmt: skip
-def test_told_by_the_events(operations: list[str], found: Keyed) -> None:
+def test_keys_are_inferred(operations: list[str], found: Keyed) -> None:
     assert keys_and_values(history(*operations)) == found
 
 
@@ -58,19 +59,19 @@ def test_told_by_the_events(operations: list[str], found: Keyed) -> None:
     [
         (["cas [0 [1 2]]"], 1),  # of key 0, or from 0 to [1 2]
         (["cas [[0 0] [1 2]]"], 1),
-        (["write [1 2]", "read [1 2]"], 1),  # a recorder that puts the answer into the invocation
+        (["write [1 2]", "read [1 2]"], 1),  # a recorder that puts the response into the invocation
         (["write [7 1]", "write [8 1]", "read [7] -> [7 1]"], 1),  # a recorder that names the key alone
         (["write [7 1]", "read [7 nil] -> [7 1]", "write 5"], 5),
         (["write [7 1]", "read [7 nil] -> 1"], 4),
     ],
 )
-def test_left_open(operations: list[str], line: int) -> None:
+def test_ambiguous_keys_are_rejected(operations: list[str], line: int) -> None:
     with pytest.raises(HistoryError, match="--keyed or --no-keys") as caught:
         read(history(*operations), "jepsen-edn")
     assert caught.value.line == line
 
 
-def test_said() -> None:
+def test_keyed_option() -> None:
     swap = history("cas [0 [1 2]]")
     assert keys_and_values(swap, keyed=True) == [("0", [1, 2])]
     assert keys_and_values(swap, keyed=False) == [(None, [0, [1, 2]])]
@@ -78,7 +79,7 @@ def test_said() -> None:
     assert verdicts == ["invalid", "valid"]
 
 
-def test_said_of_what_has_its_keys_elsewhere() -> None:
+def test_keyed_is_rejected_for_elle() -> None:
     with pytest.raises(HistoryError, match="omit --keyed"):
         read(history("txn [[:w 1 2]]"), keyed=True)
 
@@ -109,7 +110,7 @@ def test_in_every_format(text: str, format: str) -> None:
     assert check(found, "register").verdict == "valid"
 
 
-def test_in_lines_of_ours_a_compare_and_set_tells() -> None:
+def test_keys_are_inferred_from_cas_in_native_lines() -> None:
     swap = AS_JSON.replace('"read","value":[1,null]', '"cas","value":[1,[5,7]]')
     swap = swap.replace('"read","value":[1,5]', '"cas","value":[1,[5,7]]')
     found, told = read(swap.encode())

@@ -1,4 +1,4 @@
-"""Which format a file is in, and what becomes of order, times, keys and completions alone."""
+"""Format detection, ordering, timestamps, keys and completion-only histories."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def event(**fields: Any) -> bytes:
 
 
 def pairs(value: str, answer: str) -> bytes:
-    """A read that is invoked with `value` and answered with `answer`, and a write of [7 8]."""
+    """A read that is invoked with `value` and answered with `response`, and a write of [7 8]."""
     common = {"process": 0, "f": ":read"}
     return (
         event(type=":invoke", value=value, **common)
@@ -108,14 +108,14 @@ def spans(history: History) -> list[tuple[int, int, int]]:
     return [(each.process, each.invoked, each.returned) for each in history.operations]
 
 
-def test_completions_alone() -> None:
+def test_completions_only() -> None:
     history, _ = read(ALONE)
     assert spans(history) == [(0, 0, 2), (1, 1, PENDING), (0, 3, 5)]
     assert [each.value for each in history.events][:2] == [[["append", "x", 1]], [["append", "x", 2], ["r", "x", None]]]
     assert history.events[3].value == [["r", "x", None]]
 
 
-def test_completions_alone_and_of_nobody_overlap() -> None:
+def test_completions_without_processes_overlap() -> None:
     history, _ = read(ALONE.replace(b":process 0, ", b"").replace(b":process 1, ", b""))
     assert spans(history) == [(0, 0, 3), (1, 1, PENDING), (2, 2, 5)]
 
@@ -155,11 +155,11 @@ OF_NOBODY = b"""{:index 0, :type :invoke, :value [[:append x 1]]}
 @pytest.mark.parametrize(
     ("data", "model"), [(LONG_FORK, "rw-register"), (LONG_FORK, "multi-register"), (OF_NOBODY, "list-append")]
 )
-def test_transactions_by_any_name_and_of_nobody(data: bytes, model: str) -> None:
+def test_transactions_with_any_name_or_no_process(data: bytes, model: str) -> None:
     assert check_bytes(data, model, nil_reads_say_nothing=False, initial=START.get(model)).verdict == "invalid"
 
 
-def test_of_nobody_an_unknown_answer_ends_a_client() -> None:
+def test_info_retires_the_implicit_process() -> None:
     lines = [event(type=f":{type_}", f=":write", value=1) for type_ in ("invoke", "info", "invoke", "ok")]
     assert spans(read(b"".join(lines))[0]) == [(0, 0, PENDING), (1, 2, 3)]
     with pytest.raises(HistoryError, match="line 2: a 'process' field is needed"):

@@ -48,17 +48,17 @@ def info(process: int, error: str = "timeout") -> Answer:
 
 
 def did(process: int, f: str, value: Any = None, answer: Any = None, key: str | None = None) -> list[Step]:
-    """A call and its answer, with nothing between."""
+    """A call and its response, with nothing between."""
     return [call(process, f, value, key), ok(process, answer)]
 
 
 def lost(process: int, f: str, value: Any = None, key: str | None = None) -> list[Step]:
-    """A call whose answer never came."""
+    """A call without a response."""
     return [call(process, f, value, key), info(process)]
 
 
 def history(*steps: Step | Sequence[Step], step_ns: int = 1_000_000) -> History:
-    """Calls and answers, or lists of them, in the order in which they were recorded."""
+    """Calls and responses, or lists of them, in the order in which they were recorded."""
     events: list[Event] = []
     open_calls: dict[int, Call] = {}
     for step in _flat(steps):
@@ -100,18 +100,18 @@ class Played(Protocol):
         """What the process does next."""
 
     def apply(self, call: Call) -> Any:
-        """Does it, and returns the answer. Raises Failed where it is refused."""
+        """Does it, and returns the response. Raises Failed where it is refused."""
 
 
 class _Open(NamedTuple):
     call: Call
     effect: list[Any]
-    """Empty until it took effect; then one answer, or a Failed."""
+    """Empty until it took effect; then one response, or a Failed."""
 
 
 def play(make: Callable[[], Played], dice: Random, *, steps: int, processes: int = 3, unknown: float = 0.2) -> History:
     """A history that an object of this kind explains: each operation takes effect at one moment between its call and
-    its answer; of those whose answers are lost, some take effect by then, some later, some never."""
+    its response; of those whose responses are lost, some take effect by then, some later, some never."""
     played, recorded = make(), list[Step]()
     open_calls: dict[int, _Open] = {}
     late: list[_Open] = []

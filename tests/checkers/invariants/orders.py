@@ -9,11 +9,12 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 
 Apply = Callable[[Any, Operation], tuple[bool, Hashable]]
-"""State and operation to: whether its answer is right (always, if it has none), and the state after it."""
+"""State and operation to: whether its response is right (always, if it has none), and the state after it."""
 
 
 def has_order(operations: Sequence[Operation], state: Hashable, apply: Apply) -> bool:
-    """Whether some order explains every answer. Operations that certainly failed are left out; unknown ones may be."""
+    """Whether some order explains every response. Operations that certainly failed are left out; indeterminate ones may
+    be."""
     by_index = {op.invoked: op for op in operations if op.outcome is not EventType.FAIL}
     return _explained(by_index, frozenset(by_index), state, apply, set())
 

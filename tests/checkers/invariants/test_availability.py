@@ -1,4 +1,4 @@
-"""Availability, recovery and clients' own mistakes: tables with times in seconds."""
+"""Availability, recovery and clients' own bugs: tables with times in seconds."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def steady(begin: float, end: float, f: str = "write", outcome: str = "ok", ever
         # To the end.
         ([*steady(0, 2), *steady(2, 4, outcome="info:timeout")], 0.5, (1.95, 2.0)),
         (steady(0, 2, outcome="info:timeout"), 0.0, (1.95, 0.0)),
-        # A refusal that is an answer.
+        # A refusal that is a response.
         (steady(0, 2, f="acquire", outcome="fail:held"), 1.0, (0.05, None)),
     ],
 )
@@ -156,15 +156,15 @@ def test_limits(checker: Availability, recorded: History, found: list[str]) -> N
     assert (kinds(result), result.verdict) == (found, Verdict.INVALID if found else Verdict.VALID)
 
 
-def test_a_slow_recovery_in_words() -> None:
+def test_slow_recovery_text() -> None:
     (anomaly,) = check(Availability(longest_recovery_s=1.0), timed(cut(), CUT)).anomalies
     assert anomaly.text == (
-        "after f1, a partition that was lifted at 6.000 s, the next write was served only after 1.050 s, where 1 s was "
-        "asked for"
+        "after f1, a partition that was lifted at 6.000 s, the next write was served only after 1.050 s; "
+        "the limit is 1 s"
     )
 
 
-def test_a_clients_own_mistakes_make_the_run_unknown() -> None:
+def test_client_exceptions_make_the_run_unknown() -> None:
     steps = [
         did(0, "read", answer=1),
         [call(0, "write", 1), info(0, "exception: KeyError: 'k4'")],
@@ -176,7 +176,7 @@ def test_a_clients_own_mistakes_make_the_run_unknown() -> None:
     assert result.verdict is Verdict.UNKNOWN
     assert result.reason == (
         "a client raised KeyError twice (in write, cas; first: 'k4'); a client raised ValueError once (in write; "
-        "first: no words)"
+        "first: no message)"
     )
     assert [(row["type"], row["count"], row["example"]["operation"]) for row in result.details["exceptions"]] == [
         ("KeyError", 2, 2),
@@ -184,5 +184,5 @@ def test_a_clients_own_mistakes_make_the_run_unknown() -> None:
     ]
 
 
-def test_clients_without_mistakes() -> None:
+def test_clients_without_exceptions() -> None:
     assert check(UnhandledExceptions(), history(did(0, "read", answer=1))).verdict is Verdict.VALID

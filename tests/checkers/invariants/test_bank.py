@@ -1,4 +1,4 @@
-"""Bank: by hand, against every choice of transfers, and with banks played to clients."""
+"""Bank: examples, against every choice of transfers, and with banks simulated for clients."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def read(process: int, a: Any, b: Any, c: Any) -> Any:
         ([call(0, "transfer", moved("a", "b", 3)), read(1, 5, 5, 0), read(1, 2, 8, 0), ok(0)], []),
         ([call(1, "read"), transfer(0, "a", "b", 3), ok(1, {"a": 5, "b": 5, "c": 0})], []),
         ([call(0, "transfer", moved("a", "b", 3)), read(1, 3, 7, 0), ok(0)], ["no-snapshot"]),
-        # One without an answer counts late or never; each read is judged alone.
+        # One without a response counts late or never; each read is checked alone.
         ([lost(0, "transfer", moved("a", "b", 3)), read(1, 5, 5, 0), read(1, 2, 8, 0)], []),
         ([lost(0, "transfer", moved("a", "b", 3)), transfer(2, "b", "c", 1), read(1, 2, 7, 1)], []),
         ([lost(0, "transfer", moved("a", "b", 3)), transfer(2, "b", "c", 1), read(1, 3, 6, 1)], ["no-snapshot"]),
@@ -59,7 +59,7 @@ def read(process: int, a: Any, b: Any, c: Any) -> Any:
         ([transfer(0, "a", "a", 3), read(1, 5, 5, 0)], []),
     ],
 )
-def test_by_hand(steps: Any, found: list[str]) -> None:
+def test_examples(steps: Any, found: list[str]) -> None:
     result = check(Bank(initial=INITIAL), history(*steps))
     assert (kinds(result), result.verdict) == (found, Verdict.INVALID if found else Verdict.VALID)
 
@@ -76,7 +76,7 @@ def test_by_hand(steps: Any, found: list[str]) -> None:
         (Bank(), [did(0, "read", answer={"a": 1}, key="x"), did(0, "read", answer={"b": 2}, key="y")], []),
     ],
 )
-def test_what_is_known_of_a_bank(bank: Bank, steps: Any, found: list[str]) -> None:
+def test_initial_total_and_balances(bank: Bank, steps: Any, found: list[str]) -> None:
     assert kinds(check(bank, history(*steps))) == found
 
 
@@ -84,7 +84,7 @@ def test_a_bank_that_was_never_read_is_unknown() -> None:
     assert check(Bank(total=1), history(transfer(0, "a", "b", 1))).verdict is Verdict.UNKNOWN
 
 
-def test_a_search_that_gives_up_makes_the_answer_unknown() -> None:
+def test_an_abandoned_search_is_unknown() -> None:
     """Subsets of many amounts that nearly fit."""
     many = [lost(process, "transfer", moved("a", "b", 2 * process)) for process in range(1, 40)]
     steps = [*many, did(99, "read", answer={"a": -1, "b": 1})]
@@ -95,13 +95,13 @@ def test_a_search_that_gives_up_makes_the_answer_unknown() -> None:
         choose({"a": -1, "b": 1}, [Change(number, "a", "b", 2 * number) for number in range(1, 40)])
 
 
-def test_no_snapshot_in_words() -> None:
+def test_no_snapshot_text() -> None:
     steps = [call(0, "transfer", moved("a", "b", 3)), read(1, 3, 7, 0), ok(0)]
     (anomaly,) = check(Bank(initial=INITIAL), history(*steps)).anomalies
     assert anomaly.operations == [0, 1]
     assert anomaly.text == (
-        'process 1 read {"a":3,"b":7,"c":0} at 0.002 s: beside all transfers acknowledged before it began, no choice '
-        "among the 1 in flight and the 0 whose answers never came makes these balances"
+        'process 1 read {"a":3,"b":7,"c":0} at 0.002 s: given all transfers acknowledged before it began, no choice '
+        "among the 1 in flight and the 0 indeterminate ones gives these balances"
     )
 
 

@@ -1,4 +1,4 @@
-"""Causal reverse: by hand, against looking at all pairs, and with sets played to clients."""
+"""Causal reverse: examples, against looking at all pairs, and with sets simulated for clients."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def group(process: int, **seen: Any) -> Any:
         ([add(0, 1), add(0, 2), read(1, 2)], ["causal-reverse"]),
         ([call(0, "add", 1), add(1, 2), read(2, 2), ok(0)], []),
         ([call(0, "add", 1), call(1, "add", 2), ok(0), ok(1), read(2, 2)], []),
-        # An unknown insert is never missed; when it is seen, it has a time.
+        # An indeterminate insert is never missed; when it is seen, it has a time.
         ([lost(0, "add", 1), add(1, 2), read(2, 2)], []),
         ([add(0, 1), lost(1, "add", 2), read(2, 2)], ["causal-reverse"]),
         ([add(0, 1), lost(1, "add", 2), read(2)], []),
@@ -48,7 +48,7 @@ def group(process: int, **seen: Any) -> Any:
         ([lost(0, "txn", [["w", "x", 1]]), insert(1, "y"), group(2, x=None, y=1)], []),
     ],
 )
-def test_by_hand(steps: Any, found: list[str]) -> None:
+def test_examples(steps: Any, found: list[str]) -> None:
     assert kinds(check(CausalReverse(), history(*steps))) == found
 
 
@@ -61,7 +61,7 @@ def test_without_reads_it_is_unknown() -> None:
     assert check(CausalReverse(), history(add(0, 1), read(1))).verdict is Verdict.UNKNOWN
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     (anomaly,) = check(CausalReverse(), history(add(0, 1), add(1, 2), read(2, 2))).anomalies
     assert anomaly.operations == [0, 2, 4]
     assert anomaly.text == (

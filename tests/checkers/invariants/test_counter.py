@@ -1,4 +1,4 @@
-"""Counter: by hand, against every choice of the adds that may count, and with counters played to clients."""
+"""Counter: examples, against every choice of the adds that may count, and with counters simulated for clients."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def read(process: int, number: Any) -> Any:
         ([call(1, "read"), add(0, 5), ok(1, 0)], []),
         ([call(1, "read"), add(0, 5), ok(1, 5)], []),
         ([call(1, "read"), add(0, 5), ok(1, 6)], ["counter-too-high"]),
-        # An add without an answer may count late or never; a subtraction widens the bounds downwards.
+        # An add without a response may count late or never; a subtraction widens the bounds downwards.
         ([lost(0, "add", 5), read(1, 0), read(1, 5), read(1, 0)], []),
         ([add(0, 5), lost(2, "add", -3), read(1, 5), read(1, 2)], []),
         ([add(0, 5), lost(2, "add", -3), read(1, 1)], ["counter-too-low"]),
@@ -54,7 +54,7 @@ def read(process: int, number: Any) -> Any:
         ([read(0, True)], ["not-a-number"]),
     ],
 )
-def test_by_hand(steps: Any, found: list[str]) -> None:
+def test_examples(steps: Any, found: list[str]) -> None:
     result = check(CounterBounds(), history(*steps))
     assert (kinds(result), result.verdict) == (found, Verdict.INVALID if found else Verdict.VALID)
 

@@ -1,4 +1,4 @@
-"""Exactly once: by hand, and with logs of requests played to clients that retry."""
+"""Exactly once: examples, and with logs of requests simulated for clients that retry."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ def read(process: int, *requests: Any) -> Any:
         ([lost(0, "send", 1), read(1)], "unknown", []),
     ],
 )
-def test_by_hand(steps: Any, verdict: str, found: list[str]) -> None:
+def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     result = check(ExactlyOnce(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     (anomaly,) = check(ExactlyOnce(), history(lost(0, "send", 5), send(3, 5), read(1, 5, 6, 5))).anomalies[:1]
     assert anomaly.text == ("the request 5 was sent twice, and took effect twice: so process 1 read at 0.005 s")
     assert anomaly.operations == [0, 2, 4]

@@ -1,4 +1,4 @@
-"""Locks: by hand, against every order of the operations, and with locks played to clients."""
+"""Locks: examples, against every order of the operations, and with locks simulated for clients."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ def use(process: int, token: int) -> Any:
             [],
         ),
         ([acquire(0), acquire(0)], ["two-holders"], []),
-        # From the release's invocation on, nothing is certain; also if its answer never came.
+        # From the release's invocation on, nothing is certain; also if it got no response.
         ([acquire(0, 1), call(0, "release", 1), acquire(1, 2), ok(0)], [], []),
         ([acquire(0, 1), lost(0, "release", 1), acquire(1, 2)], [], []),
         ([acquire(0), lost(0, "release"), acquire(1)], [], []),
         ([acquire(0, 1), call(0, "release", 1), fail(0), acquire(1, 2)], ["two-holders"], []),
-        # Before the answer to the acquire, nobody believes anything.
+        # Before the response to the acquire, nobody believes anything.
         ([call(0, "acquire"), acquire(1, 1), release(1, 1), ok(0, 2)], [], []),
         (
             [acquire(0, 1), release(0, 1), call(1, "acquire"), call(2, "acquire"), ok(1, 2), ok(2, 3)],
@@ -93,7 +93,7 @@ def use(process: int, token: int) -> Any:
         ([acquire(0, 1), acquire(1, 2), use(1, 2), call(0, "use", 1), fail(0, "stale-token")], ["two-holders"], []),
     ],
 )
-def test_by_hand(steps: Any, plain: list[str], lease: list[str]) -> None:
+def test_examples(steps: Any, plain: list[str], lease: list[str]) -> None:
     recorded = history(*steps)
     assert kinds(check(FencedLocks(), recorded)) == plain
     assert kinds(check(FencedLocks(lease=True), recorded)) == lease
@@ -124,7 +124,7 @@ def test_a_lock_that_nobody_got_is_unknown() -> None:
     assert check(FencedLocks(), history(call(0, "acquire"), fail(0, "held"))).verdict is Verdict.UNKNOWN
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     recorded = history(acquire(0, 1), acquire(1, 2), release(0, 1))
     result = check(FencedLocks(), recorded)
     assert [(anomaly.text, anomaly.operations) for anomaly in result.anomalies] == [
@@ -187,7 +187,7 @@ def changed(recorded: History, dice: Random, fenced: bool) -> History:
 
 
 def right(recorded: History, lease: bool) -> bool:
-    """Whether some order explains every answer. State: the owner of the lock ("?": of an unknown acquire), and the
+    """Whether some order explains every response. State: the owner of the lock ("?": of an unknown acquire), and the
     greatest token so far."""
 
     def apply(state: Any, op: Operation) -> tuple[bool, Any]:

@@ -1,4 +1,4 @@
-"""How long leases last: by hand, against all pairs of holders, and with lock servers whose clocks run fast."""
+"""How long leases last: examples, against all pairs of holders, and with lock servers whose clocks run fast."""
 
 from __future__ import annotations
 
@@ -41,20 +41,20 @@ def pause(steps: int) -> Any:
         ([acquire(0, 1), did(0, "release", 7), acquire(1, 2)], EARLY),
         ([acquire(0, 1), did(0, "release"), acquire(1, 2)], []),
         ([acquire(0, 1), acquire(1, 2), did(0, "release", 1)], EARLY),
-        # The first one's answer is late, and its time may have begun with the call.
+        # The first one's response is late, and its time may have begun with the call.
         ([call(0, "acquire"), pause(10), ok(0, 1), acquire(1, 2)], []),
-        # The second one's answer is late, but a third had the lock after it.
+        # The second one's response is late, but a third had the lock after it.
         ([acquire(0, 1), call(1, "acquire"), acquire(2, 3), pause(10), ok(1, 2)], EARLY),
         ([acquire(0, 1), call(1, "acquire"), pause(10), ok(1, 2)], []),
         # Whoever asked in between and was not answered had it even earlier, if at all.
         ([acquire(0, 1), lost(3, "acquire"), acquire(1, 3)], EARLY),
     ],
 )
-def test_by_hand(steps: Any, found: list[str]) -> None:
+def test_examples(steps: Any, found: list[str]) -> None:
     assert kinds(check(CHECKER, history(*steps, step_ns=STEP_NS))) == found
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     [anomaly] = check(CHECKER, history(acquire(0, 1), acquire(1, 2), step_ns=STEP_NS)).anomalies
     assert anomaly.operations == [0, 2]
     assert anomaly.text == (

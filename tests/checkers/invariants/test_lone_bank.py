@@ -1,4 +1,4 @@
-"""The bank of a lone history: by hand, and against every choice of the transfers that a read may show."""
+"""The bank of a lone history: examples, and against every choice of the transfers that a read may show."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ from tests.checkers.invariants.test_bank import INITIAL, Accounts, changed, move
         (LoneBank(11), [read(0, 5, 5, 0)], ["wrong-total"]),
     ],
 )
-def test_what_is_known_of_a_bank(bank: LoneBank, steps: Any, found: list[str]) -> None:
+def test_initial_total_and_balances(bank: LoneBank, steps: Any, found: list[str]) -> None:
     result = check(bank, history(*steps))
     assert kinds(result) == found
     assert result.verdict is (Verdict.INVALID if found else Verdict.VALID)
 
 
-def test_what_cannot_be_known_is_unknown() -> None:
+def test_insufficient_reads_are_unknown() -> None:
     nobody = check(LoneBank(), history(transfer(0, "a", "b", 1)))
     assert (nobody.verdict, nobody.reason) == (Verdict.UNKNOWN, "no bank was read")
     once = check(LoneBank(), history(read(0, 5, 5, 0)))
@@ -69,13 +69,13 @@ def test_the_read_that_shows_the_total_is_evidence() -> None:
         did(0, "read", answer={"a": 0.5}),
     ],
 )
-def test_what_is_no_bank_is_refused(steps: Any) -> None:
+def test_malformed_operations_are_rejected(steps: Any) -> None:
     with pytest.raises(NotOfModel):
         check(LoneBank(), history(*steps))
 
 
 @pytest.mark.parametrize(("initial", "right"), [(None, True), (10, True), (INITIAL, True), ("x", False), ([1], False)])
-def test_what_a_bank_begins_with(initial: Any, right: bool) -> None:
+def test_initial_value_validation(initial: Any, right: bool) -> None:
     if right:
         accept_initial(initial)
     else:

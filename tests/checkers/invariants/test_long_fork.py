@@ -1,4 +1,4 @@
-"""Long forks: by hand, and against every order of the inserts."""
+"""Long forks: examples, and against every order of the inserts."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ X, Y, Z = insert(0, "x"), insert(0, "y"), insert(0, "z")
         ([X, Y], "unknown", []),
     ],
 )
-def test_by_hand(steps: Any, verdict: str, found: list[str]) -> None:
+def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     result = check(LongFork(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     (anomaly,) = check(LongFork(), history(X, Y, read(1, x=1, y=None), read(2, x=None, y=1))).anomalies
     assert anomaly.operations == [0, 2, 4, 6]
     assert anomaly.text == (

@@ -5,7 +5,7 @@ checker's own tests draw, valid ones and broken ones.
 - Operations that certainly did not happen: there may be any number more of them.
 - Names: of processes, of keys, of values as far as their order means nothing.
 - Another object beside: its operations lie between those of the first, and say nothing about it.
-- Forgetting an answer: it never makes a contradiction.
+- Forgetting a response: it never makes a contradiction.
 """
 
 from __future__ import annotations
@@ -228,7 +228,7 @@ def test_verdicts_stay(subject: Subject, change: Any) -> None:
 
 
 def forgets_harmlessly(subject: Subject, dice: Random) -> None:
-    """Not where reads may be stale as long as they come right in the end: then a forgotten answer may be the one that
+    """Not where reads may be stale as long as they come right in the end: then a forgotten response may be the one that
     came right."""
     if subject.checker == SetFull(linearizable=False):
         return
@@ -243,7 +243,7 @@ def forgets_harmlessly(subject: Subject, dice: Random) -> None:
 
 
 @pytest.mark.parametrize("subject", SUBJECTS, ids=name_of)
-def test_forgetting_an_answer_never_makes_a_contradiction(subject: Subject) -> None:
+def test_dropping_a_response_never_creates_an_anomaly(subject: Subject) -> None:
     for seed in range(15):
         forgets_harmlessly(subject, Random(seed))
 

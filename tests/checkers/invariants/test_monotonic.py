@@ -1,4 +1,4 @@
-"""Numbers that only grow: by hand, against every order of the reads, and with counters played to clients."""
+"""Numbers that only grow: examples, against every order of the reads, and with counters simulated for clients."""
 
 from __future__ import annotations
 
@@ -53,18 +53,18 @@ def two(process: int, one: str, other: str, *numbers: Any) -> Any:
         ),
     ],
 )
-def test_by_hand(steps: Any, real_time: list[str], process: list[str]) -> None:
+def test_examples(steps: Any, real_time: list[str], process: list[str]) -> None:
     recorded = history(*steps)
     assert kinds(check(Monotonic(), recorded)) == real_time
     assert kinds(check(Monotonic(order="process"), recorded)) == process
 
 
 @pytest.mark.parametrize("steps", [[], [read(0, "a")], [did(0, "write", 1)]])
-def test_what_says_nothing_is_unknown(steps: Any) -> None:
+def test_uninformative_histories_are_unknown(steps: Any) -> None:
     assert check(Monotonic(), history(*steps)).verdict is Verdict.UNKNOWN
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     (anomaly,) = check(Monotonic(), history(read(0, 2, "x"), read(1, 1, "x"))).anomalies
     assert anomaly.operations == [0, 2]
     assert anomaly.text == (

@@ -1,4 +1,4 @@
-"""One order for everybody, by hand."""
+"""Examples for the log order checker."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ def read(process: int, *messages: int) -> Any:
         ([send(0, 1)], "unknown", []),
     ],
 )
-def test_by_hand(steps: Any, verdict: str, found: list[str]) -> None:
+def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     result = check(OneOrder(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
 
 
-def test_in_words() -> None:
+def test_anomaly_text() -> None:
     [differ] = check(OneOrder(), history(lost(0, "send", 1), lost(1, "send", 2), read(2, 1), read(3, 2))).anomalies
-    assert differ.text == "in place 1, process 3 read 2 at 0.007 s, and process 2 read 1 at 0.005 s"
+    assert differ.text == "at position 1, process 3 read 2 at 0.007 s, and process 2 read 1 at 0.005 s"
     [late] = check(OneOrder(), history(send(0, 1), send(0, 2), read(1, 2, 1))).anomalies
     assert late.text == "1 was acknowledged at 0.001 s, before 2 was sent at 0.002 s, and yet comes after it"

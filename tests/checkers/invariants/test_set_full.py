@@ -1,4 +1,4 @@
-"""Sets: by hand, against every order of one element's operations, and with sets played to clients."""
+"""Sets: examples, against every order of one element's operations, and with sets simulated for clients."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def has(process: int, element: Any, answer: bool) -> Any:
         # Lost only if no read that ended later saw it: these two overlap.
         ([add(0, 1), call(1, "read"), call(2, "read"), ok(2, []), ok(1, [1])], "invalid", ["stale"]),
         ([add(0, 1), call(1, "read"), call(2, "read"), ok(1, [1]), ok(2, [])], "invalid", ["stale"]),
-        # An unknown add shows up or not, late or never, but once seen it stays.
+        # An indeterminate add shows up or not, late or never, but once seen it stays.
         ([add(0, 9), lost(0, "add", 1), read(1, 9), read(1, 9)], "valid", []),
         ([add(0, 9), lost(0, "add", 1), read(1, 9), read(1, 1, 9)], "valid", []),
         ([add(0, 9), lost(0, "add", 1), read(1, 1, 9), read(1, 9)], "invalid", ["lost"]),
@@ -83,7 +83,7 @@ def has(process: int, element: Any, answer: bool) -> Any:
         ([lost(0, "add", 1), read(1)], "unknown", []),
     ],
 )
-def test_by_hand(steps: Any, verdict: str, found: list[str]) -> None:
+def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     result = check(SetFull(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
 
@@ -97,7 +97,7 @@ def test_by_hand(steps: Any, verdict: str, found: list[str]) -> None:
         ([add(0, 1), read(1, 1), remove(0, 1), read(1, 1)], "invalid"),
     ],
 )
-def test_reads_that_may_be_stale_must_come_right_in_the_end(steps: Any, verdict: str) -> None:
+def test_stale_reads_must_converge(steps: Any, verdict: str) -> None:
     assert check(SetFull(linearizable=False), history(*steps)).verdict == verdict
 
 
@@ -139,7 +139,7 @@ class Set:
 
 
 def changed(recorded: History, dice: Random) -> History:
-    """One answer has an element more or less."""
+    """One response has an element more or less."""
     answers = [e.index for e in recorded.events if e.f in ("read", "contains") and e.type is EventType.OK]
     if not answers:
         return recorded

@@ -1,4 +1,4 @@
-"""Total queue: by hand, against every way to give the missing away, and with queues played to clients."""
+"""Total queue: examples, against every way to give the missing away, and with queues simulated for clients."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ EMPTY = did(9, "dequeue")
         ([put(0, 1)], "unknown", []),
         ([EMPTY, put(0, 1)], "unknown", []),
         ([call(9, "dequeue"), put(0, 1), ok(9)], "unknown", []),
-        # It comes out late: its order is not judged here.
+        # It comes out late: its order is not checked here.
         ([put(0, 1), EMPTY, take(1, 1)], "valid", []),
-        # An unknown dequeue takes one away, and only one; a drain takes any number.
+        # An indeterminate dequeue takes one away, and only one; a drain takes any number.
         ([put(0, 1), lost(1, "dequeue"), EMPTY], "valid", []),
         ([lost(1, "dequeue"), put(0, 1), EMPTY], "valid", []),
         ([put(0, 1), put(0, 2), lost(1, "dequeue"), EMPTY], "invalid", ["lost"]),
@@ -54,7 +54,7 @@ EMPTY = did(9, "dequeue")
         ([put(0, 1), EMPTY, lost(1, "drain"), EMPTY], "invalid", ["lost"]),
         ([put(0, 1), lost(1, "dequeue"), EMPTY, put(0, 2), EMPTY], "invalid", ["lost"]),
         ([put(0, 1), lost(1, "dequeue"), EMPTY, put(0, 2), lost(2, "dequeue"), EMPTY], "valid", []),
-        # An unknown enqueue may never happen, or late.
+        # An indeterminate enqueue may never happen, or late.
         ([lost(0, "enqueue", 1), EMPTY], "unknown", []),
         ([put(0, 2), take(1, 2), lost(0, "enqueue", 1), EMPTY], "valid", []),
         ([lost(0, "enqueue", 1), EMPTY, take(1, 1)], "valid", []),
@@ -77,7 +77,7 @@ EMPTY = did(9, "dequeue")
         ([call(0, "enqueue", 1), info(0)], "unknown", []),
     ],
 )
-def test_by_hand(steps: Any, verdict: str, found: list[str]) -> None:
+def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     result = check(TotalQueue(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
 
@@ -99,13 +99,13 @@ def test_at_least_once(steps: Any, verdict: str, found: list[str]) -> None:
     assert (result.verdict, kinds(result)) == (verdict, found)
 
 
-def test_at_least_once_counts_what_came_out_again() -> None:
+def test_at_least_once_counts_redeliveries() -> None:
     steps = [put(0, 1), put(0, 2), take(1, 1), take(2, 1), drain(1, 1, 2)]
     result = check(TotalQueue(at_least_once=True), history(*steps))
     assert (result.details["dequeued"], result.details["again"]) == (4, 2)
 
 
-def test_a_loss_in_words() -> None:
+def test_loss_text() -> None:
     (anomaly,) = check(TotalQueue(), history(put(0, 1), EMPTY)).anomalies
     assert anomaly.operations == [0, 2]
     assert anomaly.text == (
@@ -147,8 +147,8 @@ def without_one(recorded: History, dice: Random) -> History:
 
 
 def possible(operations: list[Operation]) -> bool:
-    """Whether something can be found for every unknown dequeue and drain to have taken, so that nothing is lost; and
-    what came out can be matched to what was put in. Tries everything."""
+    """Whether something can be found for every indeterminate dequeue and drain to have taken, so that nothing is lost;
+    and what came out can be matched to what was put in. Tries everything."""
     enqueues = [op for op in operations if op.f == "enqueue" and op.outcome is not EventType.FAIL]
     came = [(op, element) for op in operations for element in elements_of(op)]
     return any(nothing_lost(operations, enqueues, left) for left in matchings(came, enqueues))
@@ -210,5 +210,5 @@ def against_everything(dice: Random) -> None:
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_everything(dice: Random) -> None:
+def test_against_brute_force(dice: Random) -> None:
     against_everything(dice)

@@ -1,4 +1,4 @@
-"""Unique ids: by hand, and against comparing all pairs."""
+"""Unique ids: examples, and against comparing all pairs."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ def made(*ids: Any) -> list[Any]:
         ([], Verdict.UNKNOWN),
     ],
 )
-def test_by_hand(steps: Any, verdict: Verdict) -> None:
+def test_examples(steps: Any, verdict: Verdict) -> None:
     assert check(UniqueIds(), history(*steps)).verdict is verdict
 
 
-def test_the_words_name_both() -> None:
+def test_the_text_names_both_processes() -> None:
     (anomaly,) = check(UniqueIds(), history(*made(5, 5))).anomalies
     assert anomaly.text == "process 0 was given the id 5 at 0.001 s, and process 1 was given it too at 0.003 s"
     assert anomaly.operations == [0, 2]

@@ -1,4 +1,4 @@
-"""Watches: by hand, and with feeds that are right and wrong played to watchers."""
+"""Watches: examples, and with feeds that are right and wrong simulated for watchers."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ ALL = caught_up(9, [3, 10], [5, 11])
     [
         ([*BOTH, watched(1, 0, [3, 10], [5, 11]), watched(2, 3, [5, 11]), ALL], []),
         ([*BOTH, watched(1, 0, [3, 10]), watched(1, 3), watched(1, 3, [5, 11]), ALL], []),
-        # What lies beyond the last event that was told is promised to nobody, but to those who catch up.
+        # What lies beyond the last event that was told is guaranteed to nobody, but to those who catch up.
         ([*BOTH, watched(1, 0, [3, 10]), ALL], []),
         ([*BOTH, ALL, caught_up(1, [3, 10])], ["missed-event"]),
         ([*BOTH, ALL, caught_up(1)], ["missed-event"]),
         ([wrote(0, 10, 3), call(1, "catch-up"), wrote(0, 11, 5), ok(1, [[3, 10]]), ALL], []),
-        # Missing: known from the answer to the write, or from another watcher.
+        # Missing: known from the response to the write, or from another watcher.
         ([*BOTH, watched(1, 0, [5, 11]), ALL], ["missed-event"]),
         ([lost(0, "write", 10), wrote(2, 11, 5), watched(1, 0, [5, 11]), ALL], ["missed-event"]),
         ([lost(0, "write", 10), wrote(2, 11, 5), watched(1, 0, [5, 11]), caught_up(9, [5, 11])], []),
@@ -65,14 +65,14 @@ ALL = caught_up(9, [3, 10], [5, 11])
         ([call(0, "write", 11), wrote(1, 10, 3), ok(0, 11, log_index=5), ALL], []),
     ],
 )
-def test_by_hand(steps: Any, found: list[str]) -> None:
+def test_examples(steps: Any, found: list[str]) -> None:
     result = check(WatchedEvents(), history(*steps))
     assert kinds(result) == found
     assert (result.verdict is Verdict.VALID) is (not found)
 
 
 @pytest.mark.parametrize("steps", [[], BOTH, [*BOTH, watched(1, 0, [3, 10], [5, 11])], [caught_up(1)]])
-def test_without_anybody_who_saw_it_to_the_end_nothing_is_known(steps: Any) -> None:
+def test_unknown_without_a_catch_up(steps: Any) -> None:
     assert check(WatchedEvents(), history(*steps)).verdict is Verdict.UNKNOWN
 
 
@@ -84,11 +84,11 @@ def test_each_key_is_a_feed_of_its_own() -> None:
     assert check(WatchedEvents(), history(*steps)).verdict is Verdict.VALID
 
 
-def test_the_words_say_who_shows_it() -> None:
+def test_the_text_names_the_evidence() -> None:
     (anomaly,) = check(WatchedEvents(), history(*BOTH, watched(1, 0, [5, 11]), ALL)).anomalies
     assert anomaly.text == (
         "process 1, watching from index 0 somewhere, received events up to index 5 at 0.005 s, but not the "
-        "write of 10 at index 3, as the answer to process 0's write of it at 0.001 s shows"
+        "write of 10 at index 3, as the response to process 0's write of it at 0.001 s shows"
     )
     assert anomaly.operations == [0, 4]
 
@@ -125,7 +125,7 @@ def test_a_right_feed_is_valid(dice: Random) -> None:
     ids=["drops", "repeats", "turns round", "changes"],
 )
 @pytest.mark.parametrize("seed", range(5))
-def test_a_wrong_feed_is_found_out(spoil: Any, kind: str, seed: int) -> None:
+def test_a_faulty_feed_is_detected(spoil: Any, kind: str, seed: int) -> None:
     def sometimes(told: list[Any]) -> list[Any]:
         return spoil(told) if len(told) > 2 else told
 
