@@ -233,19 +233,18 @@ def _explain(
     outcome: Contradiction,
     budget: Budget,
 ) -> Anomaly:
+    """Returns a minimized counterexample or, if that is too costly, the rejected operation with its neighbors."""
     rejected = max(outcome.actions, key=lambda action: action.returned)
+    before = [action for action in outcome.actions if action.returned < rejected.invoked]
+    concurrent = [a for a in actions if a.certain and a.invoked < rejected.returned and a.returned > rejected.invoked]
+    core, minimal, size = [*before[-MAX_DESCRIBED:], *concurrent], False, len(before) + len(concurrent)
     if len(outcome.actions) <= MAX_SHRUNK:
         limit = model.steps + SHRINK_STEPS
         effort = Effort(Budget(seconds_left=lambda: budget.seconds_left() if model.steps < limit else 0.0))
         effort.explaining()
         shrunk = shrink(model, actions, outcome, effort)
-        core, minimal, size = shrunk.core, shrunk.minimal, len(shrunk.core)
-    else:  # show the rejected operation in its context
-        before = [action for action in outcome.actions if action.returned < rejected.invoked]
-        concurrent = [
-            a for a in actions if a.certain and a.invoked < rejected.returned and a.returned > rejected.invoked
-        ]
-        core, minimal, size = [*before[-MAX_DESCRIBED:], *concurrent], False, len(before) + len(concurrent)
+        if shrunk.minimal or len(shrunk.core) < len(core):
+            core, minimal, size = [*shrunk.core], shrunk.minimal, len(shrunk.core)
     text = f"the model rejects {_describe(operations[rejected.invoked])} in every order"
     if others := [operations[a.invoked] for a in core if a.invoked != rejected.invoked][-MAX_DESCRIBED:]:
         omitted = size - 1 - len(others)

@@ -124,6 +124,9 @@ def value_text(operation: Operation, most: int = 60) -> str:
     if operation.f == "read":
         return f"→ {show(operation.value, most)}" if operation.outcome is EventType.OK else ""
     value = _last_value(operation)
+    argument = operation.invoke.value
+    if argument not in (None, operation.value) and operation.f not in ("txn", "contains", "watch"):
+        return f"{show(argument, most)} → {show(value, most)}"  # the response does not repeat the argument
     return _steps(value, most) if operation.f == "txn" and _is_transaction(value) else show(value, most)
 
 
