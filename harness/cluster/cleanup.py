@@ -1,9 +1,8 @@
-"""Removes what runs left on this machine: for `raftstorm clean`, and at the beginning of every run.
+"""Removes the leftovers of runs, for `raftstorm clean` and at the start of every run.
 
-Everything that a run creates in Docker has its name and its owner (harness.cluster.owner) as labels, and everything of
-a local cluster is known by the run's folder (harness.cluster.local), so nothing else is ever touched. A cluster whose
-owner is still alive is in use and stays, unless `force` is set. So does one without an owner's label, since raftstorm
-did not create it. A cluster that was left up on purpose (--keep) is removed by `raftstorm clean`, not by the next run.
+Docker resources are identified by their labels and local processes by their run directory, so nothing else is touched.
+Clusters whose owner is alive or unknown are removed only with `force`. Clusters left by --keep are removed by
+`raftstorm clean`, but not by the next run.
 """
 
 from __future__ import annotations
@@ -25,17 +24,17 @@ from raftstorm.harness.cluster.local import folders
 from raftstorm.harness.cluster.owner import alive
 from raftstorm.harness.errors import CannotRun
 
-_AT_ONCE: Final = 8
-_PATIENCE_S: Final = 20.0
-_AGAIN_S: Final = 0.1
+_THREADS: Final = 8
+_TIMEOUT_S: Final = 20.0
+_RETRY_INTERVAL_S: Final = 0.1
 
 Chosen = Callable[[Mapping[str, str]], bool]
-"""Whether to remove the thing with these labels."""
+"""A predicate that selects resources by their labels."""
 
 
 @dataclass
 class Cleaned:
-    """Names of what was removed, and of runs whose cluster is in use and stayed."""
+    """The names of the removed resources, and of the runs that were skipped because they are active."""
 
     containers: list[str] = field(default_factory=list)
     networks: list[str] = field(default_factory=list)
@@ -44,15 +43,14 @@ class Cleaned:
     local: list[str] = field(default_factory=list)
     in_use: list[str] = field(default_factory=list)
     engine: str = ""
-    """Why Docker was not searched, if it was not."""
+    """The connection error, if Docker could not be reached."""
 
     def __bool__(self) -> bool:
         return bool(self.containers or self.networks or self.volumes or self.images or self.local)
 
 
 def clean(*, force: bool = False, images: bool = False) -> Cleaned:
-    """Removes the leftovers of all runs, including clusters left up by --keep. `force`: also clusters in use; `images`:
-    also node images of former versions. Raises CannotRun."""
+    """Remove all leftovers. `force` includes active clusters, and `images` outdated images. Raises CannotRun."""
     cleaned = Cleaned(local=folders.remove_all(folders.abandoned() + (folders.in_use() if force else [])))
     if not force:
         cleaned.in_use = [folder.name for folder in folders.in_use()]
@@ -82,69 +80,70 @@ def clean_crashed(client: docker.DockerClient) -> Cleaned:
 
 
 def leftovers(client: docker.DockerClient) -> list[str]:
-    """Runs that left something behind and whose harness is gone."""
-    with told("list what runs have left"):
-        things = [
+    """Return the names of runs that still have Docker resources but no harness process."""
+    with told("list leftover resources"):
+        resources = [
             *client.api.containers(all=True, filters={"label": RUN_LABEL}),
             *client.api.networks(filters={"label": RUN_LABEL}),
             *(client.api.volumes(filters={"label": RUN_LABEL})["Volumes"] or []),
         ]
-    return sorted({thing["Labels"][RUN_LABEL] for thing in _chosen(things, _abandoned)})
+    return sorted({resource["Labels"][RUN_LABEL] for resource in _select(resources, _abandoned)})
 
 
 def remove_run(client: docker.DockerClient, name: str) -> Cleaned:
-    """Removes everything of one run. Raises CannotRun if something is left."""
+    """Remove all Docker resources of one run. Raises CannotRun."""
     return remove(client, lambda labels: True, run=name)
 
 
-def remove(client: docker.DockerClient, chosen: Chosen, *, run: str | None = None) -> Cleaned:
-    """Repeats until nothing more is found: the engine may still be creating things for a harness that was killed, and
-    another process may be removing the same. Raises CannotRun."""
+def remove(client: docker.DockerClient, matches: Chosen, *, run: str | None = None) -> Cleaned:
+    """Remove matching resources until none is left. Raises CannotRun.
+
+    One pass is not enough: the engine may still be creating resources for a harness that was killed.
+    """
     filters = {"label": RUN_LABEL if run is None else f"{RUN_LABEL}={run}"}
-    cleaned, last_s = Cleaned(), time.monotonic() + _PATIENCE_S
+    cleaned, deadline_s = Cleaned(), time.monotonic() + _TIMEOUT_S
     with told("remove a cluster"):
         while True:
             try:
-                if not _sweep(client, chosen, filters, cleaned):
+                if not _sweep(client, matches, filters, cleaned):
                     return cleaned
             except docker.errors.APIError:  # such as a network that a container has just joined
-                if time.monotonic() > last_s:
+                if time.monotonic() > deadline_s:
                     raise
-                time.sleep(_AGAIN_S)
+                time.sleep(_RETRY_INTERVAL_S)
 
 
-def _sweep(client: docker.DockerClient, chosen: Chosen, filters: dict[str, Any], cleaned: Cleaned) -> bool:
-    """Removes containers first, with their anonymous volumes, then what they used. Returns whether there was
-    anything."""
+def _sweep(client: docker.DockerClient, matches: Chosen, filters: dict[str, Any], cleaned: Cleaned) -> bool:
+    """Remove containers, then networks and volumes. Return True if any were found."""
     api = client.api
-    containers = _chosen(api.containers(all=True, filters=filters), chosen)
-    cleaned.containers += _each(containers, "Names", partial(_remove_container, client))
-    networks = _chosen(api.networks(filters=filters), chosen)
-    cleaned.networks += _each(networks, "Id", api.remove_network)
-    volumes = _chosen(api.volumes(filters=filters)["Volumes"] or [], chosen)
+    containers = _select(api.containers(all=True, filters=filters), matches)
+    cleaned.containers += _remove_all(containers, "Names", partial(_remove_container, client))
+    networks = _select(api.networks(filters=filters), matches)
+    cleaned.networks += _remove_all(networks, "Id", api.remove_network)
+    volumes = _select(api.volumes(filters=filters)["Volumes"] or [], matches)
     unmount(client, volumes)
-    cleaned.volumes += _each(volumes, "Name", partial(api.remove_volume, force=True))
+    cleaned.volumes += _remove_all(volumes, "Name", partial(api.remove_volume, force=True))
     return bool(containers or networks or volumes)
 
 
-def _chosen(things: Iterable[Mapping[str, Any]], chosen: Chosen) -> list[Mapping[str, Any]]:
-    return [thing for thing in things if chosen(thing["Labels"] or {})]
+def _select(resources: Iterable[Mapping[str, Any]], matches: Chosen) -> list[Mapping[str, Any]]:
+    return [resource for resource in resources if matches(resource["Labels"] or {})]
 
 
-def _each(things: list[Mapping[str, Any]], key: str, remove_one: Callable[[str], object]) -> list[str]:
-    """Removes all of them in parallel and returns their names, including those that disappeared by themselves."""
+def _remove_all(resources: list[Mapping[str, Any]], key: str, remove_one: Callable[[str], object]) -> list[str]:
+    """Remove resources in parallel and return their names."""
 
-    def remove_it(thing: Mapping[str, Any]) -> str:
-        identity = thing[key]
+    def remove_it(resource: Mapping[str, Any]) -> str:
+        identity = resource[key]
         name = identity[0].lstrip("/") if isinstance(identity, list) else identity
         with suppress(docker.errors.NotFound):
             remove_one(name)
-        return str(thing.get("Name") or name)
+        return str(resource.get("Name") or name)
 
-    if not things:
+    if not resources:
         return []
-    with ThreadPoolExecutor(_AT_ONCE) as threads:
-        return sorted(threads.map(remove_it, things))
+    with ThreadPoolExecutor(_THREADS) as threads:
+        return sorted(threads.map(remove_it, resources))
 
 
 def _remove_container(client: docker.DockerClient, name: str) -> None:

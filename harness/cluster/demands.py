@@ -1,4 +1,4 @@
-"""What a system needs on a machine that was not set up for it. A command checks each requirement."""
+"""Checks that a machine has the software that a system needs."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Final
 _HAS: Final = "has="
 
 
-def look_for(demands: Mapping[str, str]) -> str:
-    """Commands that print the names of those that are there, one per line. `demands`: name -> a command that succeeds
-    if it is there."""
+def look_for(prerequisites: Mapping[str, str]) -> str:
+    """Build a script that runs each prerequisite's test command and prints the names of those that pass."""
     return "\n".join(
-        f"if ( {test} ) > /dev/null 2>&1; then echo {shlex.quote(_HAS + name)}; fi" for name, test in demands.items()
+        f"if ( {test} ) > /dev/null 2>&1; then echo {shlex.quote(_HAS + name)}; fi"
+        for name, test in prerequisites.items()
     )
 
 
-def missing(demands: Mapping[str, str], printed: str) -> str:
-    """The end of a sentence that names what is missing; empty if nothing is."""
-    there = {line.removeprefix(_HAS) for line in printed.splitlines() if line.startswith(_HAS)}
-    lacking = [name for name in demands if name not in there]
+def missing(prerequisites: Mapping[str, str], output: str) -> str:
+    """Return a clause that names the missing prerequisites, or an empty string."""
+    present = {line.removeprefix(_HAS) for line in output.splitlines() if line.startswith(_HAS)}
+    lacking = [name for name in prerequisites if name not in present]
     return f"it lacks {', '.join(lacking)}" if lacking else ""

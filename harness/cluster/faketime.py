@@ -1,4 +1,4 @@
-"""libfaketime: the shared library from the Python package, which all places use."""
+"""Locates the libfaketime shared library in its Python package."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def faketime_library() -> bytes:
 
 
 def faketime_path() -> Path:
-    """Debian's own build breaks time.sleep. Raises CannotRun."""
+    """Return the path of the PyPI build, because Debian's build breaks time.sleep. Raises CannotRun."""
     try:
         carried = [file for file in files("libfaketime") or () if file.name == LIBRARY]
     except PackageNotFoundError:

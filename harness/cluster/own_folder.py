@@ -1,5 +1,4 @@
-"""This user's own folder among the temporary files that all users of a machine share. Files with predictable names are
-in there, so that nobody else can replace them."""
+"""A per-user temporary directory, which keeps other users from replacing files with predictable names."""
 
 from __future__ import annotations
 
@@ -12,23 +11,23 @@ from raftstorm.harness.errors import CannotRun
 
 
 def where() -> Path:
-    """The folder, which may not exist yet."""
+    """Return the directory's path without creating it."""
     return Path(tempfile.gettempdir()) / f"raftstorm-{os.getuid()}"
 
 
 def own_folder(at: Path | None = None) -> Path:
-    """The folder, which is created if it is missing. `at`: another place than the usual one. Raises CannotRun."""
+    """Create the directory if necessary and return it. `at` overrides its location. Raises CannotRun."""
     folder = at or where()
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         check_own(folder)
     except OSError as error:
-        raise CannotRun(f"{folder} cannot be created ({error.strerror}): set TMPDIR to another place.") from error
+        raise CannotRun(f"{folder} cannot be created ({error.strerror}): set TMPDIR to another directory.") from error
     return folder
 
 
 def check_own(folder: Path) -> None:
-    """Raises CannotRun if others may have put something there, and OSError if it does not exist."""
+    """Raise CannotRun if other users can write to the directory, or OSError if it does not exist."""
     found = folder.lstat()
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & 0o022:
-        raise CannotRun(f"Other users can write to {folder}: remove it, or set TMPDIR to another place.")
+        raise CannotRun(f"Other users can write to {folder}: remove it, or set TMPDIR to another directory.")

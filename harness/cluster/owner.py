@@ -1,7 +1,7 @@
-"""Which process created a cluster, and whether it is still alive. This distinguishes leftovers from clusters in use.
+"""Identifies the process that created a cluster, to tell leftovers from active clusters.
 
-An owner is written as `place/pid/start`. The place is the machine's boot and the pid namespace: elsewhere the pid means
-nothing, and the owner counts as alive. The start time distinguishes the process from a later one with the same pid.
+An owner id is `scope/pid/start`. The scope is the boot id and PID namespace; owners from another scope count as alive.
+The start time guards against pid reuse.
 """
 
 from __future__ import annotations
@@ -14,26 +14,26 @@ from typing import Final
 
 _STATE_FIELD: Final = 0
 _START_FIELD: Final = 19
-"""Of /proc/PID/stat, after the command's name in parentheses: fields 3 and 22 of all."""
+"""The index of the start time in /proc/PID/stat, counted after the command name."""
 _ENDED: Final = ("Z", "X")
-"""Processes whose parents have not asked about them yet."""
+"""The states of zombie and dead processes."""
 
 
 def owner() -> str:
-    """This process, as an owner."""
-    return f"{_place()}/{os.getpid()}/{_start_of(os.getpid()) or ''}"
+    """Return this process's owner id."""
+    return f"{_scope()}/{os.getpid()}/{_start_of(os.getpid()) or ''}"
 
 
-def alive(written: str) -> bool:
-    """Whether this owner's process is still running. If in doubt, it is."""
-    place, _, rest = written.rpartition("/")[0].rpartition("/")
-    start = written.rpartition("/")[2]
-    if place != _place() or not rest.isdecimal():
+def alive(owner_id: str) -> bool:
+    """Return False only if the owner's process has certainly exited."""
+    scope, _, rest = owner_id.rpartition("/")[0].rpartition("/")
+    start = owner_id.rpartition("/")[2]
+    if scope != _scope() or not rest.isdecimal():
         return True
     return _runs(int(rest)) and start in ("", _start_of(int(rest)) or "")
 
 
-def _place() -> str:
+def _scope() -> str:
     with suppress(OSError):
         boot = Path("/proc/sys/kernel/random/boot_id").read_text("ascii").strip()
         return f"{boot[:13]}.{os.readlink('/proc/self/ns/pid').strip('pid:[]')}"

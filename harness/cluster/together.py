@@ -1,4 +1,4 @@
-"""Brings things up and down in parallel, in such a way that everything that was begun can be removed."""
+"""Async helpers that never abandon running work, so that everything it creates can be cleaned up."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-async def all_of(works: Sequence[Awaitable[T]]) -> list[T]:
-    """All results, or the first exception once all have ended."""
-    outcomes = await asyncio.gather(*works, return_exceptions=True)
+async def all_of(awaitables: Sequence[Awaitable[T]]) -> list[T]:
+    """Wait for all awaitables, then return their results or raise the first exception."""
+    outcomes = await asyncio.gather(*awaitables, return_exceptions=True)
     for outcome in outcomes:
         if isinstance(outcome, BaseException):
             raise outcome
@@ -21,13 +21,13 @@ async def all_of(works: Sequence[Awaitable[T]]) -> list[T]:
 
 async def to_the_end(work: Awaitable[T]) -> T:
     """Waits for the work to end even when cancelled, so that whatever it creates can be removed."""
-    working = asyncio.ensure_future(work)
+    task = asyncio.ensure_future(work)
     try:
-        return await asyncio.shield(working)
+        return await asyncio.shield(task)
     except asyncio.CancelledError:
-        await asyncio.wait([working])
+        await asyncio.wait([task])
         with suppress(asyncio.CancelledError):
-            working.exception()  # nobody else will look at it
+            task.exception()  # mark the exception as retrieved
         raise
 
 

@@ -1,1 +1,1 @@
-"""Connections to nodes: the harness runs commands and moves files over them. A broken one is never a finding."""
+"""Runs commands and transfers files on nodes. A failure here is a harness error, never a finding."""

@@ -1,4 +1,4 @@
-"""Time limits for calls that have none of their own, by a clock that nobody sets."""
+"""Enforces monotonic deadlines on blocking calls that have no timeout of their own."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def ending(end: Callable[[], object], deadline: float) -> Iterator[None]:
-    """If the body has not finished by the deadline, calls `end` from another thread, which must make the body return or
-    raise. Then raises TimeoutError, whatever the body does. `deadline`: by time.monotonic()."""
+    """At the deadline, call `end` from another thread to unblock the body, then raise TimeoutError."""
     late = threading.Event()
 
     def give_up() -> None:

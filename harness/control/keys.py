@@ -16,7 +16,7 @@ def generate() -> paramiko.PKey:
 
 
 def private_text(key: paramiko.PKey) -> str:
-    """In the format in which sshd reads host keys."""
+    """Serialise a private key in the format of an sshd host key."""
     text = io.StringIO()
     key.write_private_key(text)
     return text.getvalue()

@@ -22,7 +22,7 @@ _REVOKED: Final = "@revoked"
 
 def known_keys(text: str, host: str, port: int) -> list[paramiko.PKey]:
     """The keys in a known_hosts file for a host."""
-    plain = _as_looked_up(host)
+    plain = _normalize_host(host)
     revoked: list[paramiko.PKey] = []
     for name in (plain,) if port == SSH_PORT else (f"[{plain}]:{port}", plain):
         named = [(marker, entry.key) for marker, entry in _entries(text) if _names(entry, name)]
@@ -45,8 +45,8 @@ def parse_key(text: str) -> paramiko.PKey:
     raise ValueError(f"{text!r} is not a host key")
 
 
-def _as_looked_up(host: str) -> str:
-    """A hash is made of the name in lower case, or of an address in its usual notation."""
+def _normalize_host(host: str) -> str:
+    """Normalise a host name or address as OpenSSH does before hashing it."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except (OSError, UnicodeError):

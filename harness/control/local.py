@@ -19,8 +19,7 @@ from raftstorm.harness.node import Finished
 
 
 class LocalControl:
-    """A `Control`. `environment`: variables for commands, in addition to this process's own. `through`: a command that
-    starts them, for nodes that see something else than this process does; it says its own name where it cannot."""
+    """A `Control` for local nodes. `environment` adds variables, and `through` is a prefix such as nsenter."""
 
     def __init__(self, name: str, environment: Mapping[str, str], through: Sequence[str] = ()) -> None:
         self.through = tuple(through)
@@ -49,13 +48,12 @@ class LocalControl:
         except TimeoutError as error:
             raise self._error(f"`{command.splitlines()[0][:60]}` did not end within {timeout_s:g} s") from error
         finally:
-            await _end(shell)
+            await _kill(shell)
         if shell.returncode and self.through and stderr.startswith(f"{self.through[0]}:".encode()):
             raise self._error("the server of its disk has ended, and nothing can be started on the node any more")
         return Finished(shell.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def read_file(self, path: str) -> bytes:
-        """Also raises ControlError if there is no such file."""
         try:
             return await asyncio.to_thread(Path(path).read_bytes)
         except OSError as error:
@@ -75,12 +73,12 @@ class LocalControl:
         except OSError as error:
             raise self._error(f"could not write {path}: {error.strerror}") from error
 
-    def _error(self, trouble: str) -> ControlError:
-        return ControlError(f"Node {self._name} could not be controlled: {trouble}.")
+    def _error(self, problem: str) -> ControlError:
+        return ControlError(f"Node {self._name} could not be controlled: {problem}.")
 
 
-async def _end(shell: asyncio.subprocess.Process) -> None:
-    """Nothing of it is left, even if its time was up or its caller was cancelled."""
+async def _kill(shell: asyncio.subprocess.Process) -> None:
+    """Kill the command's process group if it is still running."""
     if shell.returncode is None:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)

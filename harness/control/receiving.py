@@ -1,4 +1,4 @@
-"""Files sent to a node: whole or not at all."""
+"""Builds the shell command that writes a file on a node atomically."""
 
 from __future__ import annotations
 
@@ -6,9 +6,7 @@ import shlex
 
 
 def receiving(path: str, size_bytes: int, *, mode: int = 0o644) -> str:
-    """A command that replaces this file with its input, atomically, so that no reader ever sees half of it. If the
-    connection breaks, for example because the harness was killed, that looks like the end of the input; so the size is
-    checked."""
+    """Return a command that replaces a file with its stdin. It checks the size, as a disconnect looks like EOF."""
     target = shlex.quote(path)
     scratch = f"{target}.$$"
     return (

@@ -1,20 +1,12 @@
-"""Control over SSH: one open connection to each node; each command is a channel on it.
+"""Controls a node over one persistent SSH connection, with a channel per command.
 
-paramiko blocks, so a small pool of threads stands between it and the event loop. Opening a channel takes a millisecond
-or two, while a new connection (or `docker exec`) takes a hundred. If a connection breaks, the next command dials again.
-The command that was interrupted is not repeated, since it may have done its work.
+paramiko blocks, so it runs in a thread pool. A channel opens in 1-2 ms, while a new connection or `docker exec` takes
+100 ms. After a disconnect the next command reconnects; the interrupted one is not retried, as it may have run.
 
-**Sending late breaks the connection.** When a command ends, the server closes its channel and paramiko answers that. If
-another thread is about to send input, or its end, that goes out after the answer; the daemon sees a violation of the
-protocol and closes the connection for everybody ("ieof packet referred to nonexistent channel"). This happens with
-short commands on a busy machine. So a command without input gets none, not even its end, and a command with input ends
-only when all of it has arrived (`_script`).
+Sending data or EOF on a channel that has just closed makes sshd drop the whole connection ("ieof packet referred to
+nonexistent channel"). So commands without input get no EOF, and others consume all input before exiting (`_script`).
 
-**No time-out is paramiko's.** It uses the wall clock, which somebody may set meanwhile: then commands would fail at
-once, or wait for hours. So it waits without a limit, and we close a channel that is not done in time.
-
-Nothing of paramiko's leaks: every failure is a ControlError that names the node, and its log messages go to raftstorm's
-log.
+Timeouts close the channel, because paramiko's own follow the wall clock. Every failure becomes a ControlError.
 """
 
 from __future__ import annotations
@@ -42,10 +34,10 @@ from raftstorm.harness.node import Finished
 T = TypeVar("T")
 
 THREADS: Final = 8
-"""Simultaneous commands on one node; more wait in line."""
+"""The maximum number of concurrent commands per node."""
 DIAL_TIMEOUT_S: Final = 10.0
 FILE_TIMEOUT_S: Final = 120.0
-_AGAIN_S: Final = 0.04
+_RETRY_INTERVAL_S: Final = 0.04
 _CHUNK_BYTES: Final = 1 << 18
 _WINDOW_BYTES: Final = 1 << 24
 """How much of a command's output may be in transit. A command that writes more than this to stderr while its stdout is
@@ -57,27 +49,25 @@ logging.getLogger(LOG).setLevel(logging.CRITICAL)
 
 
 class SshControl:
-    """A `Control`. `connect` is optional: the first command also dials."""
+    """A `Control` over SSH. It connects on first use."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-{endpoint.name}")
         self._opening = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
-        """Opens channels. That cannot be cancelled, only abandoned."""
+        """A separate pool for opening channels, which cannot be cancelled."""
         self._dialling = threading.Lock()
         self._transport: paramiko.Transport | None = None
         self._closed = False
         self.marks: Mapping[str, str] = {}
-        """Variables that all later commands carry in their environment, which show whose commands they are. They need
-        an endpoint with a `through`."""
+        """Environment variables that tag all later commands. They require `Endpoint.through`."""
 
     @property
     def name(self) -> str:
-        """The node's."""
         return self._endpoint.name
 
     async def connect(self, *, timeout_s: float = DIAL_TIMEOUT_S) -> None:
-        """Dials until the daemon answers, for a node that is still starting. Raises ControlError."""
+        """Retry until sshd responds, for a node that is still starting. Raises ControlError."""
         await self._in_thread(lambda: self._dial_until(time.monotonic() + timeout_s))
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
@@ -85,7 +75,6 @@ class SshControl:
         return Finished(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def read_file(self, path: str) -> bytes:
-        """Also raises ControlError if there is no such file."""
         code, stdout, stderr = await self._execute(f"cat {shlex.quote(path)}", b"", FILE_TIMEOUT_S)
         self._check_file(f"read {path}", code, stderr)
         return stdout
@@ -96,11 +85,11 @@ class SshControl:
         self._check_file(f"write {path}", code, stderr)
 
     async def upload(self, path: str, data: bytes) -> None:
-        """By SFTP, as the login user (`run` may have switched to another)."""
+        """Upload a file over SFTP as the login user, without sudo."""
         await self._in_thread(lambda: self._upload(path, data))
 
     async def close(self) -> None:
-        """Hangs up. Commands that still run end with ControlError. Safe to call twice."""
+        """Disconnect, failing any running commands with ControlError. Idempotent."""
         self._closed = True
         # Not in the pool, whose threads may all be waiting for the very connection that we close.
         await asyncio.to_thread(self._hang_up)
@@ -110,11 +99,10 @@ class SshControl:
     async def _in_thread(self, work: Callable[[], T]) -> T:
         if self._closed:
             raise self._error("the connection is closed")
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._told, work)
+        return await asyncio.get_running_loop().run_in_executor(self._threads, self._translate_errors, work)
 
-    def _told(self, work: Callable[[], T]) -> T:
-        """Turns every way in which SSH can fail into a ControlError. paramiko also raises EOFError and bare
-        Exception."""
+    def _translate_errors(self, work: Callable[[], T]) -> T:
+        """Call `work`, converting SSH failures into ControlError."""
         try:
             return work()
         except ControlError:
@@ -126,12 +114,12 @@ class SshControl:
         except (paramiko.SSHException, EOFError, OSError) as error:
             raise self._error(f"the SSH connection broke ({str(error) or type(error).__name__})") from error
 
-    def _error(self, trouble: str) -> ControlError:
-        return ControlError(f"Node {self._endpoint.name} could not be controlled: {trouble}.")
+    def _error(self, problem: str) -> ControlError:
+        return ControlError(f"Node {self._endpoint.name} could not be controlled: {problem}.")
 
-    def _check_file(self, doing: str, code: int, stderr: bytes) -> None:
+    def _check_file(self, action: str, code: int, stderr: bytes) -> None:
         if code != 0:
-            raise self._error(f"could not {doing}: {stderr.decode(errors='replace').strip() or f'exit code {code}'}")
+            raise self._error(f"could not {action}: {stderr.decode(errors='replace').strip() or f'exit code {code}'}")
 
     async def _execute(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
         return await self._in_thread(lambda: self._run(command, data, timeout_s))
@@ -173,7 +161,7 @@ class SshControl:
 
     @contextmanager
     def _channel(self, deadline: float) -> Iterator[paramiko.Channel]:
-        """Closed when the time is up, which ends everything that waits for it."""
+        """Open a channel that is closed at the deadline, which unblocks its readers."""
         channel = self._open(self._connected(deadline), deadline)
         try:
             with ending(lambda: _close(channel), deadline):
@@ -206,16 +194,16 @@ class SshControl:
                 return
             except (paramiko.SSHException, EOFError, OSError) as error:
                 # A container's published port accepts connections, and drops them, before the daemon listens.
-                if isinstance(error, Refused) or time.monotonic() + _AGAIN_S > deadline:
+                if isinstance(error, Refused) or time.monotonic() + _RETRY_INTERVAL_S > deadline:
                     raise
-                time.sleep(_AGAIN_S)
+                time.sleep(_RETRY_INTERVAL_S)
 
     def _dial(self, deadline: float) -> paramiko.Transport:
         if self._closed:
             raise self._error("the connection is closed")
-        transport, admitted = dial(self._endpoint, deadline)
+        transport, accepted = dial(self._endpoint, deadline)
         # Next time, only this one is offered: an agent may have many.
-        self._endpoint = replace(self._endpoint, client_keys=(admitted,))
+        self._endpoint = replace(self._endpoint, client_keys=(accepted,))
         return transport
 
     def _hang_up(self) -> None:
@@ -239,14 +227,13 @@ def _close(channel: paramiko.Channel) -> None:
 
 
 def _close_late(opening: Future[paramiko.Channel]) -> None:
-    """For a channel that nobody waits for any longer."""
+    """Close a channel that opened after its caller timed out."""
     if not opening.cancelled() and opening.exception() is None:
         _close(opening.result())
 
 
 def _send(channel: paramiko.Channel, data: bytes) -> None:
-    """If a command does not read all of its input, its exit code says how it ended; the shell around it reads the
-    rest."""
+    """Send a command's input. Errors are ignored, because the exit code reports the outcome."""
     rest = memoryview(data)
     with suppress(OSError):
         while rest:
@@ -268,7 +255,7 @@ def _exit_code(channel: paramiko.Channel) -> int:
 
 
 def _signalled(channel: paramiko.Channel) -> bool:
-    """Whether the connection still works: then -1 means that a signal ended the command."""
+    """Return True if the connection is alive, in which case exit status -1 means death by signal."""
     transport = channel.get_transport()
     return transport is not None and transport.is_active()
 

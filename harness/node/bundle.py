@@ -12,11 +12,11 @@ from typing import Final
 from raftstorm.harness.errors import BadInput, CannotRun
 
 ENTRY: Final = "runtime/__main__.py"
-"""A folder without this file does not hold a node's sources."""
+"""The file that identifies a directory as the node's source tree."""
 
 
 def shipped_source() -> Path:
-    """The folder of the bundled node. Raises CannotRun."""
+    """Return the installed node_image directory. Raises CannotRun."""
     spec = find_spec("raftstorm.node_image")
     if spec is None or not spec.submodule_search_locations:
         raise CannotRun("The node's sources are missing from this installation: install raftstorm again.")
@@ -24,8 +24,7 @@ def shipped_source() -> Path:
 
 
 def node_files(root: Path) -> dict[str, bytes]:
-    """The Python files of a node, by path below `root`. Raises BadInput if the folder does not hold a node's
-    sources."""
+    """Read a node's Python files, by relative path. Raises BadInput if `root` is not a node's source tree."""
     if not (root / ENTRY).is_file():
         inner = root / "node_image"
         hint = f"; did you mean {inner}?" if (inner / ENTRY).is_file() else "."
@@ -45,8 +44,7 @@ def _python_paths(root: Path) -> Iterator[Path]:
 
 
 def pack(contents: Mapping[str, bytes], *, executable: str = "") -> bytes:
-    """A tar archive (path -> content) that depends only on paths and contents. Files below the folder `executable` may
-    be run."""
+    """Build a reproducible tar archive from paths and contents. Files under `executable` get the execute bit."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT) as archive:
         for path, content in sorted(contents.items()):

@@ -1,8 +1,7 @@
-"""Nodes, and what can be done to them.
+"""The fault injection interfaces that backends implement.
 
-What a cluster (cluster.py) can do to its nodes, it offers as capabilities (`Network`, `Processes`, `Clocks`), which
-faults ask for by name. Every method of a capability returns `Evidence` that was read from the thing that was hit, never
-from what the harness meant to do.
+Each fault names the capability that it needs. Every method returns `Evidence` observed on the target, never derived
+from what the harness intended. `fault` arguments are fault ids, and `names` are node names.
 """
 
 from __future__ import annotations
@@ -17,114 +16,111 @@ import msgspec
 from raftstorm.harness.on_nodes.hindrance import Hindrance
 
 IN_FORCE: Final = "in_force_after_s"
-"""A detail of evidence, for faults whose proof takes long: how soon after the request the fault was in force."""
+"""The evidence key for how soon a fault became active, used when verification takes much longer."""
 
 
 class Evidence(msgspec.Struct, kw_only=True):
-    """Proof that a fault took hold, or was lifted."""
+    """The observations that show whether injecting or healing a fault worked."""
 
     effective: bool
     details: dict[str, Any] = {}
     """JSON values, by node or link: probes, counters, process states, clock readings."""
     trouble: str | None = None
-    """If not effective: why, in words, with the name of the node."""
+    """The reason why it was not effective, naming the node."""
 
 
 class Link(NamedTuple):
-    """Packets from `source` to `target` (node names). One direction only."""
+    """One direction of the network between two nodes."""
 
     source: str
     target: str
 
     @property
     def words(self) -> str:
-        """The link in evidence and events."""
+        """The link as it appears in events, such as `n1->n2`."""
         return f"{self.source}->{self.target}"
 
 
 class Network(Protocol):
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
-        """Drops all packets on these links. Cuts of several faults add up."""
+        """Drop all packets on these links. Cuts from different faults are independent."""
 
     async def heal(self, fault: str) -> Evidence:
-        """Removes the cuts of this fault, and nothing else. Safe to call again."""
+        """Remove only this fault's cuts. Idempotent."""
 
     async def verify_healed(self) -> Evidence:
-        """Whether every node reaches every other, and no rule of any fault is left."""
+        """Verify that all nodes reach each other and that no rules are left."""
 
 
 class Processes(Protocol):
     async def kill(self, names: Collection[str]) -> Evidence: ...
 
     async def restart(self, names: Collection[str], *, prove: bool = True) -> Evidence:
-        """Starts those that are down, and waits until all answer (unless `prove` is False)."""
+        """Start the servers that are down. With `prove`, wait until they respond."""
 
     async def pause(self, names: Collection[str]) -> Evidence: ...
     async def resume(self, names: Collection[str]) -> Evidence: ...
 
     async def verify_healed(self) -> Evidence:
-        """Whether every node's server runs and is not stopped."""
+        """Verify that every server is running and not paused."""
 
 
 class Clocks(Protocol):
-    """Each fault adds its own offset to the wall clock of a node's server process; the offsets of several faults add
-    up, and the monotonic clock and the host's clock are never touched."""
+    """Skews the wall clock of server processes. Offsets add up; the monotonic and host clocks never change."""
 
     async def shift(self, fault: str, offsets_s: Mapping[str, float], *, prove: bool = True) -> Evidence:
-        """Sets this fault's offset on these nodes (0.0 lifts it), and reads the clocks back unless `prove` is False, as
-        for the many small steps of a drift."""
+        """Set this fault's offset per node, where 0 heals it. With `prove`, read the clocks back."""
 
     async def verify_healed(self) -> Evidence:
-        """Whether every node's server tells the true time."""
+        """Verify that every server reports the true time."""
 
 
 class Packets(Protocol):
     async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
-        """If several faults disturb the same link, all their effects apply (`hindrance.together`)."""
+        """Impair these links. The effects of several faults on one link are combined."""
 
     async def holds(self, fault: str) -> Evidence:
-        """Whether the disturbances of this fault are still there."""
+        """Verify that this fault is still active."""
 
     async def calm(self, fault: str) -> Evidence:
-        """Removes the disturbances of this fault, and nothing else. Safe to call again."""
+        """Remove only this fault's impairments. Idempotent."""
 
     async def verify_healed(self) -> Evidence:
-        """Whether no link is disturbed."""
+        """Verify that no link is impaired."""
 
 
 class Power(Protocol):
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
-        """The machines lose power, and some or all of what was not durable yet. `after_effects`: not at once, but after
-        so many more effects of the process. `torn`: while something is being made durable, so that only a part of it
-        stays."""
+        """Cut the power, losing some or all unsynced data.
+
+        `after_effects` delays the cut by that many disk operations. `torn` cuts in the middle of a sync.
+        """
 
     async def restore(self, names: Collection[str]) -> Evidence: ...
     async def verify_healed(self) -> Evidence: ...
 
 
 class DiskFailure(StrEnum):
-    """What a disk can no longer do."""
+    """The ways in which a disk can fail."""
 
     FULL = "full"
-    """Nothing more can be written: no space is left."""
+    """Writes fail with ENOSPC."""
     WRITES = "write-fails"
     SYNCS = "sync-fails"
     READS = "read-fails"
-    """Servers read their files only when they start. So they are killed and started, and must not run without their
-    files."""
+    """Reads fail. The server is restarted, because it reads its files only at startup."""
 
 
 class Harm(StrEnum):
-    """Damage to a durable file."""
+    """The ways in which a synced file can be corrupted."""
 
     BIT_FLIP = "bit-flip"
     TRUNCATION = "truncate"
-    """The file is too short. This never hits the last file: if its end is missing, that looks like a write torn by a
-    crash."""
+    """Shortens a file. The newest file is exempt, because that would look like an ordinary torn write."""
 
 
 class Stored(StrEnum):
-    """The content of a server's file."""
+    """The kinds of data file that a disk fault can target."""
 
     LOG = "log"
     SNAPSHOT = "snapshot"
@@ -135,62 +131,60 @@ class Disks(Protocol):
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence: ...
 
     async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
-        """Damages one file on each node (with this content, or any) while the process is down. It is started again, and
-        must notice. Fewer than half of all nodes are damaged at a time, since the other copies have to be sound."""
+        """Kill each server, corrupt one of its files and restart it. Only a minority may be corrupt at once."""
 
     async def mend(self, names: Collection[str]) -> Evidence:
-        """Repairs everything, and starts the servers that ended because of it."""
+        """Repair the disks, and restart the servers that are down."""
 
     async def verify_healed(self) -> Evidence: ...
 
 
 class Membership(Protocol):
-    """Which nodes are members, by the system's own means."""
+    """Changes the cluster's membership through the system's own API."""
 
     @property
     def leavers_end(self) -> bool:
-        """Whether the server of a node that leaves ends, until the node comes back."""
+        """True if a server exits when its node is removed."""
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
-        """These nodes leave. A node that several faults removed stays out until the last of them is lifted."""
+        """Remove these nodes. A node stays out until every fault that removed it is healed."""
 
     async def restore(self, fault: str) -> Evidence:
-        """The nodes that this fault removed come back and catch up. Safe to call again."""
+        """Add back the nodes that this fault removed, and wait until they catch up. Idempotent."""
 
     async def transfer(self, to: str) -> Evidence:
-        """The leader hands over to this node."""
+        """Transfer leadership to this node."""
 
     async def verify_healed(self) -> Evidence:
-        """Whether every node is a member."""
+        """Verify that every node is a member."""
 
 
 class Replacements(Protocol):
-    """Machines that are lost for good."""
+    """Simulates the permanent loss and replacement of machines."""
 
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
-        """Their servers end, they leave the cluster, and their data are deleted."""
+        """Stop these nodes, remove them from the cluster and delete their data."""
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
-        """Empty nodes join under the same names and catch up. If `lose` did not get as far as deleting the data, the
-        old servers start again. Safe to call again."""
+        """Add empty nodes under the same names, or restart the old ones if they still have data. Idempotent."""
 
     async def verify_healed(self) -> Evidence: ...
 
 
 class Resets(Protocol):
-    """Connections between nodes."""
+    """Resets TCP connections between nodes."""
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
-        """Resets the connections that a link's source has opened to its target, at once and repeatedly."""
+        """Reset the connections from each link's source to its target, now and every `every_s` seconds."""
 
     async def end(self, fault: str) -> Evidence:
-        """No more resets. Safe to call again."""
+        """Stop resetting connections. Idempotent."""
 
     async def verify_healed(self) -> Evidence: ...
 
 
 class Limits(Protocol):
-    """How much of a machine a node may use: its server, and whatever runs beside it."""
+    """Restricts the CPU time and memory of a whole node."""
 
     async def limit_cpu(self, names: Collection[str], share: float) -> Evidence:
         """Limits each node to this share of one processor."""
@@ -204,29 +198,28 @@ class Limits(Protocol):
         """Removes the limit, and starts the servers that were killed."""
 
     async def verify_healed(self) -> Evidence:
-        """Whether no node is limited."""
+        """Verify that no limit is left."""
 
 
 class Shell(Protocol):
-    """Runs a user's own commands on nodes: as root, except on `local`. They find the node's server, ports and folders
-    in variables (harness.nemesis.shell_fault lists them). A command that does not end in time raises ControlError."""
+    """Runs user-defined commands on nodes. Variables describe the node; a timeout raises ControlError."""
 
     async def run(self, names: Collection[str], command: str, *, timeout_s: float = 10.0) -> Evidence:
-        """Effective if it succeeds on each of these nodes; the details are its exit code and its output."""
+        """Run a command on each node. It is effective if all of them exit with 0."""
 
     async def in_force(self, fault: str, names: Collection[str], probe: str) -> Evidence:
-        """Whether this command, which succeeds while the fault is in force, does so on each of these nodes."""
+        """Verify that a fault is active: `probe` must exit with 0 on each node."""
 
     async def lifted(self, fault: str, names: Collection[str], probe: str) -> Evidence:
-        """Whether it exits with 1 on each of them, which means that the fault is over."""
+        """Verify that a fault is healed: `probe` must exit with 1 on each node."""
 
     async def verify_healed(self) -> Evidence:
-        """Whether every fault that was probed is over."""
+        """Verify that every fault with a probe is healed."""
 
 
 @dataclass(frozen=True)
 class Capabilities:
-    """What can be done to the nodes of a cluster. None: not possible in this place."""
+    """The faults that a cluster supports. A field is None if it is unsupported."""
 
     network: Network | None = None
     processes: Processes | None = None
@@ -241,5 +234,5 @@ class Capabilities:
     shell: Shell | None = None
 
     def without(self, names: Iterable[str]) -> Capabilities:
-        """The same without these, which the system's nodes do not support."""
+        """Return a copy with the named capabilities removed."""
         return replace(self, **dict.fromkeys(names))

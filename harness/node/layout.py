@@ -1,9 +1,6 @@
-"""Layouts: where things are on a node, and how its server runs. This is everything that a system has to know about a
-place.
+"""The directories, ports and clock settings that a backend assigns to a node.
 
-A place gives every node a layout, and creates the folders before a system is installed. `code` already has the bundled
-node, and `tools` the scripts from node_image/bin. The default layout is that of the node image; `under` puts all
-folders below another one, for nodes that share a machine.
+The backend creates the directories before the system is installed. The defaults describe the node image.
 """
 
 from __future__ import annotations
@@ -15,20 +12,20 @@ from typing import Any, Final
 
 CLIENT_PORT: Final = 8000
 PEER_PORT: Final = 7000
-"""Ports of nodes that have an address of their own: all use the same."""
+"""The default peer port of nodes that have their own IP address."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Layout:
-    """Paths are absolute, on the node."""
+    """A node's directories and ports. Paths are absolute paths on the node."""
 
     config: str = "/etc/raftstorm"
     data: str = "/var/lib/raftstorm"
     logs: str = "/var/log/raftstorm"
     state: str = "/run/raftstorm"
-    """Files that need not survive the machine: the server's pid, the clock's control file. Best in memory."""
+    """The directory for runtime files, such as the pid and the clock offset. Ideally it is a tmpfs."""
     code: str = "/opt/raftstorm"
-    """The folder with the package node_image, and with what a system brings."""
+    """The server's working directory, which holds node_image and the system's uploads."""
     tools: str = "/usr/local/bin"
     """The folder with the scripts node-start and node-pid."""
     python: str = "python3"
@@ -53,7 +50,7 @@ class Layout:
 
     @property
     def folders(self) -> tuple[str, ...]:
-        """The folders that a place creates."""
+        """The directories that the backend must create."""
         return (self.config, self.data, self.logs, self.state, self.code)
 
 
@@ -62,8 +59,7 @@ IMAGE: Final = Layout()
 
 
 def under(prefix: str, **others: Any) -> Layout:
-    """A layout with all folders below `prefix`. `others`: the fields of Layout that are not folders, and folders that
-    are elsewhere."""
+    """Return a layout with all directories under `prefix`. `others` overrides individual fields."""
     folders = {name: f"{prefix}/{name}" for name in ("config", "data", "logs", "state", "code", "tools")}
     return Layout(**{**folders, "faketime": f"{prefix}/tools/libfaketime.so.1", **others})
 

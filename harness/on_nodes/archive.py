@@ -1,5 +1,4 @@
-"""A program of this package as a single file that Python can run, to send to nodes, where nothing of ours is
-installed."""
+"""Packs a program of this package into a zip application, for nodes that do not have raftstorm installed."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ _MAIN: Final = "import runpy\nrunpy.run_module('raftstorm.harness.on_nodes.{name
 
 @cache
 def archive(name: str) -> bytes:
-    """The zip file of `harness.on_nodes.NAME`, with the files beside it. The same sources give the same bytes."""
+    """Return a reproducible zip application of the named subpackage and the shared modules."""
     shared = [path for path in _HERE.glob("*.py") if path != Path(__file__)]
     own = (_HERE / name).glob("*.py")
     files = {f"{_FOLDER}/{path.relative_to(_HERE)}": path.read_text("utf-8") for path in (*shared, *own)}

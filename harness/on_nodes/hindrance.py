@@ -1,4 +1,4 @@
-"""Hindrances: what a link does to packets, or a simulated link to messages."""
+"""Link impairments such as loss and delay, shared by real and simulated networks."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from typing import Any, Final
 
 @dataclass(frozen=True, kw_only=True)
 class Hindrance:
-    """Probabilities, seconds, and bytes a second. 0 means no such effect."""
+    """The effects on a link, as probabilities, seconds and bytes per second. Zero disables an effect."""
 
     loss: float = 0.0
     duplicate: float = 0.0
     corrupt: float = 0.0
-    """How often a bit is flipped, which the receiver notices by a checksum."""
+    """The probability of a bit flip, which the receiver's checksum detects."""
     slow: float = 0.0
-    """How often a packet takes up to `slow_s` longer, so that later ones overtake it."""
+    """The probability that a packet is delayed by up to `slow_s`, and so reordered."""
     slow_s: float = 0.0
     delay_s: float = 0.0
-    """How much longer every packet takes."""
+    """The latency added to every packet."""
     jitter_s: float = 0.0
-    """How much that varies, either way. Packets stay in order, unless there is also `slow`."""
+    """The maximum deviation from `delay_s`. Jitter alone does not reorder packets."""
     bytes_per_s: float = 0.0
     """The link's bandwidth."""
     clogged: bool = False
@@ -35,21 +35,19 @@ class Hindrance:
 
 NAMES: Final = tuple(field.name for field in fields(Hindrance))
 FREE: Final = Hindrance()
-"""Nothing is in the way."""
+"""A link without impairments."""
 FIRST_PROBE_PORT: Final = 61440
-"""TCP to and from this port and those above it is never hindered: these ports are used to probe which nodes reach each
-other. They are above those that the kernel assigns by itself, and a mask matches them."""
+"""The start of the port range for reachability probes, which packet faults never affect."""
 
 
-def together(hindrances: Iterable[Hindrance]) -> Hindrance:
-    """The combined effect of several faults on a link: probabilities as if one came after the other, the sum of the
-    times, and the smallest bandwidth. FREE itself if there are no faults."""
-    listed = list(hindrances)
+def together(impairments: Iterable[Hindrance]) -> Hindrance:
+    """Combine impairments: probabilities are independent, delays add up, and the lowest bandwidth wins."""
+    listed = list(impairments)
     if not listed:
         return FREE
     if len(listed) == 1:
         return listed[0]
-    widths = [one.bytes_per_s for one in listed if one.bytes_per_s]
+    bandwidths = [one.bytes_per_s for one in listed if one.bytes_per_s]
     return Hindrance(
         loss=_any_of(one.loss for one in listed),
         duplicate=_any_of(one.duplicate for one in listed),
@@ -58,10 +56,10 @@ def together(hindrances: Iterable[Hindrance]) -> Hindrance:
         slow_s=max(one.slow_s for one in listed),
         delay_s=sum(one.delay_s for one in listed),
         jitter_s=sum(one.jitter_s for one in listed),
-        bytes_per_s=min(widths, default=0.0),
+        bytes_per_s=min(bandwidths, default=0.0),
         clogged=any(one.clogged for one in listed),
     )
 
 
-def _any_of(chances: Iterable[float]) -> float:
-    return 1.0 - prod(1.0 - chance for chance in chances)
+def _any_of(probabilities: Iterable[float]) -> float:
+    return 1.0 - prod(1.0 - probability for probability in probabilities)

@@ -1,17 +1,10 @@
-"""A program that uses up the memory of its control group until a server is gone. It is sent to a node as text.
+"""Allocates memory until the OOM killer kills a server. It runs on the node, with the arguments PID LIMIT_BYTES.
 
-    PID LIMIT    the server's pid (it has been sent SIGSTOP), and the group's limit in bytes
-                 -> how many bytes were taken, until the server was gone or the limit was reached
+It prints the bytes allocated, unless it is killed too. The kernel picks the process with the most memory plus
+oom_score_adj thousandths of the limit (oom_badness in mm/oom_kill.c).
 
-Each step takes one and a half times what the server has. The program may be killed itself, right after the server: then
-it prints nothing. The kernel first kills the process with the most memory, to which it adds, in thousandths of the
-limit, the process's own adjustment (oom_score_adj; Linux, mm/oom_kill.c, oom_badness).
-
-The server is stopped first. Otherwise it might be killed while it waits for its disk, and keep waiting. If the disk is
-a process too, that waits for memory, and nobody gets any until the kernel reclaims the server's by force, two seconds
-later (OOM_REAPER_DELAY).
-
-If five nodes are hit together, they share the machine's processors, so imports are kept to a minimum.
+The server must be stopped first. If it were killed while waiting for its FUSE disk, which also needs memory, both would
+stall for two seconds (OOM_REAPER_DELAY). Imports are minimal, because several nodes may run this at once.
 """
 
 from __future__ import annotations
@@ -21,18 +14,18 @@ import sys
 import time
 
 MOST = 1000
-"""The server's adjustment."""
+"""The server's oom_score_adj."""
 BELOW = 20
-"""How much less the next process gets: page tables count too, and numbers are rounded."""
+"""The margin below the server's score, which allows for page tables and rounding."""
 LEAST_BYTES = 1 << 20
 OWN_BYTES = 16 << 20
-"""What Python itself uses, and a little more."""
+"""An upper estimate of the interpreter's own memory."""
 GONE = ("Z", "X")
 STOPPED = {"T", "t", *GONE}
 SIGKILL = 1 << 8
-"""In a mask of pending signals."""
+"""The SIGKILL bit in a mask of pending signals."""
 STOP_S = 0.3
-"""How long its threads may take to stop: one that waits for a slow disk does not."""
+"""How long to wait for the server's threads to stop. One that is blocked on a slow disk never does."""
 LOOK_AGAIN_S = 0.002
 
 
@@ -50,29 +43,27 @@ def take(pid: int, limit_bytes: int) -> int:
 
 
 def await_stopped(pid: int) -> None:
-    last_s = time.monotonic() + STOP_S
-    while not threads(pid) <= STOPPED and time.monotonic() < last_s:
+    deadline_s = time.monotonic() + STOP_S
+    while not threads(pid) <= STOPPED and time.monotonic() < deadline_s:
         time.sleep(LOOK_AGAIN_S)
 
 
 def threads(pid: int) -> set[str]:
-    """The states of its threads."""
+    """Return the states of a process's threads."""
     try:
         return {status(f"{pid}/task/{name}").get("State", "X") for name in posix.listdir(f"/proc/{pid}/task")}
     except (FileNotFoundError, ProcessLookupError):
         return set()
 
 
-def ended(said: dict[str, str]) -> bool:
-    """Or practically gone: killed, and waiting for its disk, which needs memory to answer. Taking more would block
-    both."""
-    killed = any(int(said.get(name, "0"), 16) & SIGKILL for name in ("SigPnd", "ShdPnd"))
-    return killed or said.get("State", "X") in GONE
+def ended(fields: dict[str, str]) -> bool:
+    """Return True if the process has exited or has SIGKILL pending. Allocating more would then starve its disk."""
+    killed = any(int(fields.get(name, "0"), 16) & SIGKILL for name in ("SigPnd", "ShdPnd"))
+    return killed or fields.get("State", "X") in GONE
 
 
 def score(server_bytes: int, mine_bytes: int, limit_bytes: int) -> int:
-    """The adjustment for a process that will have `mine_bytes`, so that it comes right after the server and before any
-    other, however large: a node's disk may be a process that is larger than both."""
+    """Return the oom_score_adj that ranks this process just below the server and above all others."""
     return min(max(MOST - BELOW + MOST * (server_bytes - mine_bytes) // limit_bytes, 0), MOST - BELOW)
 
 
@@ -86,8 +77,7 @@ def add(process: int | str, thousandths: int) -> None:
 
 
 def step_bytes(server_bytes: int) -> int:
-    """Not less: near the limit, a kernel that is asked for little drops the pages of running programs and reads them
-    again. Not more: `score` is for the memory after the step, so until then it is too low."""
+    """Return the allocation size. Smaller steps cause page cache thrashing; larger ones make `score` too low."""
     return max(3 * server_bytes // 2, LEAST_BYTES)
 
 

@@ -1,8 +1,4 @@
-"""Capabilities through a shell: what can be done to any node with a root shell.
-
-This works for containers and hosts alike: nothing here knows where a node lives. Each capability sends one command to
-each node, to all of them at once, and relies on the answers.
-"""
+"""Injects and verifies faults by running shell commands on nodes, on any real backend."""
 
 from __future__ import annotations
 
@@ -22,8 +18,7 @@ from raftstorm.harness.world import World
 
 
 def capabilities(world: World, nodes: Sequence[Node], system: System, *, frail_disks: bool = False) -> Capabilities:
-    """For nodes on which `system` has been installed. Includes what the system itself must do, if it can.
-    `frail_disks`: the nodes' disks can lose power and fail."""
+    """Return the capabilities of nodes with a root shell, plus those that the system itself provides."""
     processes = ShellProcesses(world, nodes, system)
     membership = system.membership(world, nodes) if isinstance(system, ChangesMembers) else None
     return Capabilities(

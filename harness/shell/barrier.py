@@ -1,6 +1,4 @@
-"""Barriers: what cuts the links between nodes, and how we know that it does. Which one a place has depends on how its
-nodes reach each other. The faults and their proofs (network.py) are the same everywhere.
-"""
+"""The backend-specific mechanism that cuts links, and its iptables implementation."""
 
 from __future__ import annotations
 
@@ -14,47 +12,46 @@ from raftstorm.harness.shell.probe import address, probe
 
 
 class Barrier(Protocol):
-    """All methods raise Trouble and ControlError."""
+    """Blocks traffic between nodes. All methods may raise Trouble or ControlError."""
 
     @property
     def counted(self) -> str:
-        """The name, in the evidence, of what `held` counts."""
+        """The evidence key for the counters that `held` returns."""
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        """Cuts off everything that these sources (by name) send to the node. Can be repeated without harm."""
+        """Block all traffic from these sources to the node. Idempotent."""
 
     async def unblock(self, node: Node, fault: str) -> None:
         """Removes what `block` added for this fault, if it is there."""
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
-        """How much from each source this fault has kept from the node."""
+        """Return how much traffic this fault has blocked, by source."""
 
     async def leftovers(self, node: Node) -> list[str]:
-        """What is left of any fault. Each name ends with the fault's id."""
+        """Return the names of all fault rules on the node."""
 
     def rule_of(self, fault: str) -> str:
         """The name that `leftovers` gives to the rule of this fault."""
 
     async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:
-        """What each target answers: an outcome of harness.shell.probe."""
+        """Return "open", "refused", "silent" or an errno name for each target."""
 
 
 class PacketFilter:
-    """A `Barrier`: rules on the receiving node that drop whatever comes from a peer's address.
+    """Drops a peer's packets with iptables rules on the receiving node.
 
-    `answers_pass`: except what the peer sends on connections that it did not dial. If a system's nodes send messages
-    only on their own connections, that is just the acknowledgements of messages in the other direction. Without them a
-    one-way cut would cut both ways.
+    Replies on connections that the receiver opened can be allowed. Otherwise the lost ACKs make a one-way cut block
+    both directions.
     """
 
     counted = "dropped_packets"
 
     def __init__(self, *, answers_pass: bool = False, chains: Chains | None = None) -> None:
-        self._answers_pass = answers_pass
+        self._allow_replies = answers_pass
         self._chains = chains or Chains()
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        answering = {name: address(source)[1] for name, source in sources.items()} if self._answers_pass else {}
+        answering = {name: address(source)[1] for name, source in sources.items()} if self._allow_replies else {}
         spared, chain = self._chains.spared, self._chains.of(fault)
         await firewall.block(node, chain, _addresses(sources), spared=spared, answering=answering)
 

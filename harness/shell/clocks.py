@@ -25,8 +25,7 @@ from raftstorm.harness.world.sync import Lock
 
 TOLERANCE_S: Final = 0.0005
 READINGS: Final = 10
-"""At most. A process that is preempted between reading the two clocks reports a wrong difference. On a busy machine
-that happens several times in a row, but not always, and with a different error each time."""
+"""The maximum number of readings. Preemption between the two clock reads can spoil several in a row."""
 STATUS_TIMEOUT_S: Final = 1.0
 EPOCH_AGE_NS: Final = 10_000_000_000
 """How long the kernel's difference of wall and monotonic clock is assumed to stay the same: the host's clock is
@@ -37,22 +36,22 @@ readings = [(monotonic_ns(), time_ns(), monotonic_ns()) for _ in range(20)]
 before, wall, after = min(readings, key=lambda reading: reading[2] - reading[0])
 print(wall - (before + after) // 2)
 """
-"""The smallest of twenty: the script may also be preempted between two clocks."""
+"""Takes the tightest of twenty readings, because the script can be preempted too."""
 
 
 @dataclass
 class _NodeClock:
-    """One node's clock: what the file holds, and for which faults."""
+    """The clock offsets applied to one node."""
 
     node: Node
     lock: Lock
     """One change at a time, so that the value read back belongs to the value written."""
     offsets_s: dict[str, float] = field(default_factory=dict)
-    """By fault."""
+    """The offset of each active fault."""
     epoch_ns: int = 0
     """The kernel's wall clock less its monotonic clock."""
     epoch_read_ns: int | None = None
-    """When that was read (run time)."""
+    """The run time at which `epoch_ns` was measured."""
 
     @property
     def total_s(self) -> float:
@@ -96,8 +95,7 @@ class ShellClocks:
         return {"set_s": _rounded(clock.total_s), "read_s": _rounded(offset_s)}
 
     async def _proof_without_process(self, clock: _NodeClock, *, lifting: bool) -> Details:
-        """A process that is down or stopped has no clock to read. It will use the file once it runs: enough for
-        lifting, but not for a fault."""
+        """Accept a dead or paused server when healing, since it reads the file once it runs again."""
         state = await self._process_state(clock.node)
         if not lifting or state not in (GONE, STOPPED):
             raise Trouble(f"{clock.node.name}: the server does not report its time (process state {state})")
@@ -124,10 +122,10 @@ class ShellClocks:
             if status is None or status.wall is None or status.mono is None:
                 return best
             offset_s = (status.wall - status.mono - await self._epoch(clock)) / 1e9
-            said_again = best is not None and _near(offset_s, best)
+            repeated = best is not None and _near(offset_s, best)
             if best is None or abs(offset_s - expected_s) < abs(best - expected_s):
                 best = offset_s
-            if said_again or _near(best, expected_s):
+            if repeated or _near(best, expected_s):
                 break
             clock.epoch_read_ns = None
         return best

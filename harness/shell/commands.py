@@ -15,14 +15,13 @@ from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
 MOST_PRINTED: Final = 1000
-"""How many characters of each node's output are kept as evidence: the last ones."""
+"""The number of trailing output characters kept as evidence per node."""
 OVER: Final = 1
-"""The exit code of a probe that finds the fault lifted, as `test` and `grep` return when something is not there. Any
-other failure is no answer."""
+"""The exit code with which a probe reports a healed fault. Any other failure is inconclusive."""
 
 
 class ShellCommands:
-    """A `Shell`. It remembers what is in force until that has been proven to be over."""
+    """Implements `Shell`, and tracks each fault until its healing is verified."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         self._world = world
@@ -45,25 +44,27 @@ class ShellCommands:
 
     async def verify_healed(self) -> Evidence:
         found = {fault: await self._each(names, probe, OVER) for fault, (names, probe) in self._probes.items()}
-        troubles = [f"{fault}: {each.trouble}" for fault, each in found.items() if not each.effective]
-        return evidence({fault: each.details for fault, each in found.items()}, troubles)
+        errors = [f"{fault}: {each.trouble}" for fault, each in found.items() if not each.effective]
+        return evidence({fault: each.details for fault, each in found.items()}, errors)
 
-    async def _each(self, names: Collection[str], command: str, hoped: int, timeout_s: float = 10.0) -> Evidence:
-        act = partial(self._run, command=command, hoped=hoped, timeout_s=timeout_s)
-        return await on_each(self._world, {name: act(self._nodes[name]) for name in names}, name="shell")
+    async def _each(
+        self, names: Collection[str], command: str, expected_code: int, timeout_s: float = 10.0
+    ) -> Evidence:
+        action = partial(self._run, command=command, expected_code=expected_code, timeout_s=timeout_s)
+        return await on_each(self._world, {name: action(self._nodes[name]) for name in names}, name="shell")
 
-    async def _run(self, node: Node, *, command: str, hoped: int, timeout_s: float) -> Details:
-        line = shlex.join(["env", *_known(node, await node_pid(self._system, node)), "sh", "-c", command])
-        finished = await node.control.run(line, timeout_s=timeout_s)
-        if finished.exit_code != hoped:
-            raise Trouble(f"{node.name}: `{command}`: {reason(finished) if finished.exit_code else 'it still holds'}")
-        return {"exit_code": finished.exit_code, "printed": finished.stdout.strip()[-MOST_PRINTED:]}
+    async def _run(self, node: Node, *, command: str, expected_code: int, timeout_s: float) -> Details:
+        line = shlex.join(["env", *_environment(node, await node_pid(self._system, node)), "sh", "-c", command])
+        result = await node.control.run(line, timeout_s=timeout_s)
+        if result.exit_code != expected_code:
+            raise Trouble(f"{node.name}: `{command}`: {reason(result) if result.exit_code else 'it still holds'}")
+        return {"exit_code": result.exit_code, "printed": result.stdout.strip()[-MOST_PRINTED:]}
 
 
-def _known(node: Node, pid: int | None) -> list[str]:
-    """What a command can find out about its node, as variables."""
+def _environment(node: Node, pid: int | None) -> list[str]:
+    """Return the environment variables that describe a node to a command."""
     layout = node.layout
-    known = {
+    variables = {
         "NODE": node.name,
         "PID": "" if pid is None else pid,
         "CLIENT_PORT": layout.client_port,
@@ -73,4 +74,4 @@ def _known(node: Node, pid: int | None) -> list[str]:
         "LOGS": layout.logs,
         "PYTHON": layout.python,
     }
-    return [f"{name}={value}" for name, value in known.items()]
+    return [f"{name}={value}" for name, value in variables.items()]

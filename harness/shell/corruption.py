@@ -1,8 +1,7 @@
-"""Draws where to damage the files of a server that is down, in the same way for all places.
+"""Chooses where to corrupt a server's files, in the same way on all backends.
 
-The end of the last file by path is spared. Logs are kept in files with growing numbers, and damage at the end of the
-newest one looks like a write torn by a crash: a system that cuts it off does the right thing. So that file is never
-shortened, and a bit of it is flipped only if something that was written and synced later follows.
+Damage at the end of the newest log file looks like a torn write, which a correct system discards. So the last file by
+path is never truncated, and its bits are flipped only before data that was synced later.
 """
 
 from __future__ import annotations
@@ -19,8 +18,7 @@ ANY: Final = ("*",)
 
 
 class Durable(NamedTuple):
-    """A file. `size`: how many of its bytes can be damaged; `settled` <= `size`: how many of these were durable before
-    the last sync that made it longer."""
+    """A file with `size` synced bytes, of which `settled` predate the last sync that extended it."""
 
     path: str
     size: int
@@ -28,7 +26,7 @@ class Durable(NamedTuple):
 
 
 class Wound(NamedTuple):
-    """`bit`: which bit of that byte is flipped; None: the file ends there."""
+    """A bit flip at `byte`, or a truncation there if `bit` is None."""
 
     path: str
     byte: int
@@ -36,13 +34,18 @@ class Wound(NamedTuple):
 
 
 def draw_wound(files: Iterable[Durable], harm: Harm, rng: Random, among: Sequence[str] = ANY) -> Wound | None:
-    """None if there is nothing that can be damaged. `among`: patterns of the paths that may be hit. A pattern is drawn
-    first, and then a file, so that a snapshot is hit as often as all segments of a log together."""
+    """Choose random damage in a file that matches one of the patterns, or return None if there is none.
+
+    The pattern is chosen first, so that a snapshot is hit as often as all log segments together.
+    """
     *older, last = sorted(files) or [Durable("", 0, 0)]
-    places = [(file.path, file.size) for file in older]
+    candidates = [(file.path, file.size) for file in older]
     if harm is Harm.BIT_FLIP:
-        places.append((last.path, last.settled))
-    groups = [[place for place in places if place[1] and fnmatchcase(place[0], pattern)] for pattern in among]
+        candidates.append((last.path, last.settled))
+    groups = [
+        [candidate for candidate in candidates if candidate[1] and fnmatchcase(candidate[0], pattern)]
+        for pattern in among
+    ]
     if not any(groups):
         return None
     path, size = rng.choice(rng.choice([group for group in groups if group]))
@@ -50,14 +53,14 @@ def draw_wound(files: Iterable[Durable], harm: Harm, rng: Random, among: Sequenc
 
 
 def patterns(system: System, stored: Stored | None) -> Sequence[str]:
-    """Patterns for the paths of files with this content (None: any). Empty if the system does not say."""
+    """Return the system's glob patterns for one kind of file, or for all kinds."""
     if files := traits(system).files:
         return [*files.values()] if stored is None else [files[stored]]
     return ANY if stored is None else ()
 
 
 def too_many(damaged: Collection[str], nodes: Collection[str]) -> str | None:
-    """Why so many disks must not be damaged at the same time; None if they may."""
+    """Return an error message unless the damaged nodes are a minority."""
     if 2 * len(damaged) < len(nodes):
         return None
     return f"{', '.join(sorted(damaged))} would be damaged together, and the other copies have to be a majority"

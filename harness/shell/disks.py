@@ -1,8 +1,7 @@
-"""Power and disk faults by the user-space file system under a node's data folder (node_image/disk).
+"""Power and disk faults, injected by the FUSE disk (node_image/disk) through the `node-disk` command.
 
-Commands reach it through `node-disk`, one shell command for each node. The file system reports what a fault did (what
-was lost, which bit was flipped), and a probe shows it: a process on the node writes, syncs and reads there, and meets
-what the server meets. A file system that no longer answers is the harness's trouble, never a finding.
+The disk reports what it lost or changed, and a probe confirms that I/O fails as requested. An unresponsive disk is a
+harness error, never a finding.
 """
 
 from __future__ import annotations
@@ -26,54 +25,53 @@ from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
 ANSWER_S: Final = 30.0
-"""An answer takes a few hundredths of a second; on a very busy machine it has taken ten seconds."""
+"""The request timeout. Responses usually take milliseconds, but up to ten seconds under heavy load."""
 AT_WORK_S: Final = 3.0
-"""How long a power failure waits for the server to do what it is aimed at. Then the power fails anyway."""
+"""How long a power fault waits for the targeted disk operation before it cuts the power anyway."""
 SEEDED_MARKER: Final = "disk-seeded"
 """A file in the state directory whose timestamp separates a disk's initial content from a managed server's writes."""
 STATUS: Final = {"do": "status"}
 POWER_ON: Final = {"do": "power"}
 REPAIR: Final = {"do": "repair"}
 PROBE: Final = "probe"
-_SOUND: Final = {"do": "set"}
+_CLEAR_FAULTS: Final = {"do": "set"}
 _SETTINGS: Final = {
     DiskFailure.FULL: {"no_space": True},
     DiskFailure.WRITES: {"write_fails": True},
     DiskFailure.SYNCS: {"sync_fails": True},
     DiskFailure.READS: {"read_fails": True},
 }
-_SHOWN: Final = {
+_EXPECTED_ERRORS: Final = {
     DiskFailure.FULL: ("write", "ENOSPC"),
     DiskFailure.WRITES: ("write", "EIO"),
     DiskFailure.SYNCS: ("sync", "EIO"),
     DiskFailure.READS: ("read", "EIO"),
 }
-"""What a probe meets, and at which step."""
+"""The probe step that must fail for each failure, and its errno."""
 _FAULTS: Final = ("sync_s", *(name for setting in _SETTINGS.values() for name in setting))
 _FINE: Final = {"write": "ok", "sync": "ok", "read": "ok"}
 _SLOW_SHARE: Final = 0.75
 """The file system makes a slow sync take at least four fifths of the requested time."""
 _NO_ANSWER: Final = 2
-"""`node-disk`'s exit code."""
+"""The exit code of `node-disk` when the disk does not respond."""
 
 
 async def wait_for_disk(node: Node) -> None:
     """Waits for the file system under the node's data folder. Raises ControlError."""
-    finished = await node.control.run("node-disk wait", timeout_s=ANSWER_S)
-    if finished.exit_code != 0:
-        raise ControlError(f"Node {node.name} has no disk that can fail: {reason(finished)}")
+    result = await node.control.run("node-disk wait", timeout_s=ANSWER_S)
+    if result.exit_code != 0:
+        raise ControlError(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
 
 
-async def ask(node: Node, *words: dict[str, Any] | str) -> list[Details]:
-    """One answer for each word (see node_image/bin/node-disk). Raises Trouble for what was not done, and
-    ControlError."""
-    spoken = [word if isinstance(word, str) else msgspec.json.encode(word).decode() for word in words]
-    finished = await node.control.run(shlex.join(["node-disk", *spoken]), timeout_s=ANSWER_S)
-    if finished.exit_code == _NO_ANSWER:
-        raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(finished)}")
-    if finished.exit_code != 0:
-        raise Trouble(f"{node.name}: {reason(finished)}")
-    return [msgspec.json.decode(line, type=dict[str, Any]) for line in finished.stdout.splitlines()]
+async def ask(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
+    """Send requests to a node's disk and return one response each. Raises Trouble, ControlError."""
+    arguments = [request if isinstance(request, str) else msgspec.json.encode(request).decode() for request in requests]
+    result = await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=ANSWER_S)
+    if result.exit_code == _NO_ANSWER:
+        raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(result)}")
+    if result.exit_code != 0:
+        raise Trouble(f"{node.name}: {reason(result)}")
+    return [msgspec.json.decode(line, type=dict[str, Any]) for line in result.stdout.splitlines()]
 
 
 async def _check_disk_used(node: Node) -> None:
@@ -91,11 +89,11 @@ class OnDisks:
         self._processes = ShellProcesses(world, nodes, system)
         self._rng = world.random("disks")
 
-    async def _each(self, names: Collection[str], act: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: act(self._nodes[node]) for node in names}, name=name)
+    async def _each(self, names: Collection[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _then_start(self, before: Evidence, names: Collection[str]) -> Evidence:
-        """Starts those of these nodes' servers that are down, if everything before went well."""
+        """Restart these nodes' servers if the previous step was effective."""
         if not before.effective:
             return before
         started = await self._processes.restart(names)
@@ -115,7 +113,7 @@ class OnDisks:
         return {"killed": killed.details[node.name]["pid"]}
 
     async def _try_start(self, node: Node) -> Details:
-        """Whether the server starts, and what it said if it did not."""
+        """Try to start the server, and record its last log line if it exits."""
         try:
             pid = await start_node(self._system, node)
             if not await self._serves(node):
@@ -125,12 +123,12 @@ class OnDisks:
             return {"starts": False, "refuses": error.last_line}
 
     async def _serves(self, node: Node) -> bool:
-        """Whether it keeps running after all: on a busy machine it may take longer to refuse than `start` waits."""
-        last_ns = self._world.now() + int(ANSWER_S * 1e9)
+        """Return False if the server exits before responding, which may happen after `start` returns."""
+        deadline_ns = self._world.now() + int(ANSWER_S * 1e9)
         while await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
             if await node_pid(self._system, node) is None:
                 return False
-            if self._world.now() > last_ns:
+            if self._world.now() > deadline_ns:
                 break
             await self._world.sleep(ASK_AGAIN_S)
         return True
@@ -173,45 +171,45 @@ class ShellPower(OnDisks):
 
 
 class HarmedDisks(OnDisks, ABC):
-    """Disks whose files can be damaged and repaired. How that is done depends on the place."""
+    """The backend-independent part of corrupting and repairing files."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         super().__init__(world, nodes, system)
-        self._harmed: set[str] = set()
+        self._corrupted: set[str] = set()
 
     async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
         among = patterns(self._system, stored)
         if not among:
             return evidence({}, [f"{self._system.name} does not say which of its files hold its {stored}"])
-        if trouble := too_many(self._harmed.union(names), self._nodes):
-            return evidence({}, [trouble])
-        self._harmed.update(names)
-        return await self._each(names, lambda node: self._harm(node, harm, among), harm)
+        if error := too_many(self._corrupted.union(names), self._nodes):
+            return evidence({}, [error])
+        self._corrupted.update(names)
+        return await self._each(names, lambda node: self._corrupt(node, harm, among), harm)
 
     async def mend(self, names: Collection[str]) -> Evidence:
-        mended = await self._each(names, self._mend, "mend")
+        mended = await self._each(names, self._repair, "mend")
         if mended.effective:
-            self._harmed.difference_update(names)
+            self._corrupted.difference_update(names)
         return await self._then_start(mended, names)
 
-    async def _harm(self, node: Node, harm: Harm, among: Sequence[str]) -> Details:
-        """`among`: patterns of the paths that may be hit."""
+    async def _corrupt(self, node: Node, harm: Harm, among: Sequence[str]) -> Details:
+        """Kill the server, corrupt a file that matches one of the patterns, and try to restart it."""
         await _check_disk_used(node)
         killed = await self._kill(node)
         wound = draw_wound(await self._durable(node), harm, self._rng, among)
         if wound is None:
             raise Trouble(f"{node.name}: there is no file that could be damaged that way")
-        return {**killed, **await self._wound(node, wound), **await self._try_start(node)}
+        return {**killed, **await self._apply_damage(node, wound), **await self._try_start(node)}
 
     @abstractmethod
     async def _durable(self, node: Node) -> Sequence[Durable]:
         """The files with durable content."""
 
     @abstractmethod
-    async def _wound(self, node: Node, wound: Wound) -> Details: ...
+    async def _apply_damage(self, node: Node, wound: Wound) -> Details: ...
 
     @abstractmethod
-    async def _mend(self, node: Node) -> Details: ...
+    async def _repair(self, node: Node) -> Details: ...
 
 
 class ShellDisks(HarmedDisks):
@@ -236,24 +234,24 @@ class ShellDisks(HarmedDisks):
         reads = failure is DiskFailure.READS
         killed = await self._kill(node) if reads else {}
         _, probe = await ask(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
-        step, error = _SHOWN[failure]
+        step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise Trouble(f"{node.name}: a process met {probe[step]} at a {step}, not {error}")
         return {**killed, "probe": probe, **(await self._try_start(node) if reads else {})}
 
     async def _durable(self, node: Node) -> Sequence[Durable]:
-        [told] = await ask(node, {"do": "files"})
-        return [Durable(*file) for file in told["files"]]
+        [response] = await ask(node, {"do": "files"})
+        return [Durable(*file) for file in response["files"]]
 
-    async def _wound(self, node: Node, wound: Wound) -> Details:
+    async def _apply_damage(self, node: Node, wound: Wound) -> Details:
         [damage] = await ask(node, {"do": "damage", **wound._asdict()})
         return damage
 
-    async def _mend(self, node: Node) -> Details:
-        repaired, before, probe = await ask(node, REPAIR, _SOUND, PROBE)
-        self._check_sound(node, probe)
-        told = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
-        return {**repaired, **told, "probe": probe}
+    async def _repair(self, node: Node) -> Details:
+        repaired, before, probe = await ask(node, REPAIR, _CLEAR_FAULTS, PROBE)
+        self._check_healthy(node, probe)
+        response = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
+        return {**repaired, **response, "probe": probe}
 
     async def _verify(self, node: Node) -> Details:
         status, probe = await ask(node, STATUS, PROBE)
@@ -261,10 +259,10 @@ class ShellDisks(HarmedDisks):
             raise Trouble(f"{node.name}: {', '.join(status['damaged'])} is damaged")
         if in_force := [name for name in _FAULTS if status[name]]:
             raise Trouble(f"{node.name}: the disk is not repaired: {', '.join(in_force)}")
-        self._check_sound(node, probe)
+        self._check_healthy(node, probe)
         return {"probe": probe}
 
-    def _check_sound(self, node: Node, probe: Details) -> None:
+    def _check_healthy(self, node: Node, probe: Details) -> None:
         wrong = {step: probe[step] for step in _FINE if probe[step] != _FINE[step]}
         if wrong:
             raise Trouble(f"{node.name}: the disk is not repaired: {wrong}")

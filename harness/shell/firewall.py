@@ -1,10 +1,7 @@
-"""Packet filter rules on one node: a chain for each fault, reached by a jump from one of the machine's own chains.
+"""Manages iptables rules on a node, with one chain per fault.
 
-    cuts              table filter, from INPUT: dropped, and counted
-    hindered packets  table raw, from PREROUTING: queued for the agent (harness.on_nodes.packets), except what proofs
-                      need. It is the earliest place: cuts and connection tracking see a packet once it is released
-
-Only chains whose name begins with `raftstorm-`, and the jumps to them, are ever touched.
+Partitions drop packets in filter/INPUT. Packet faults queue them in raw/PREROUTING, so that partitions and connection
+tracking see a packet only after its release. Only chains named `raftstorm-*` and the jumps to them are ever changed.
 """
 
 from __future__ import annotations
@@ -22,7 +19,7 @@ _WAIT: Final = "-w 5"
 
 
 class BuiltInChain(NamedTuple):
-    """One of the machine's own chains, from which ours are reached."""
+    """A built-in iptables chain that jumps to raftstorm's chains."""
 
     table: str
     hook: str
@@ -41,7 +38,7 @@ class BuiltInChain(NamedTuple):
         return f"printf %s {shlex.quote(self.restore(chain, rules))} | {RESTORE}"
 
     def jump(self, chain: str) -> str:
-        """A command. It can be repeated without harm."""
+        """Return an idempotent command that adds the jump to `chain`."""
         words = f"{self.hook} -j {chain}"
         return f"{{ {self.iptables} -C {words} 2>/dev/null || {self.iptables} -I {words}; }}"
 
@@ -62,19 +59,18 @@ RESTORE: Final = f"iptables-restore {_WAIT} --noflush"
 
 
 class Chains:
-    """Whose chains a node has: if the node belongs to the run, all of ours. `spared`: ports whose TCP no chain touches;
-    `probes`: ports that no chain for packets touches."""
+    """Names a run's chains. `spared` ports are exempt from all faults, and `probes` from packet faults."""
 
     def __init__(self, *, spared: Iterable[int] = (), probes: ProbePorts = USUAL) -> None:
         self.spared = tuple(spared)
         self.probes = probes
 
     def of(self, fault: str) -> str:
-        """The fault's chain."""
+        """Return the name of a fault's chain."""
         return PREFIX + fault
 
     def among(self, names: Iterable[str]) -> list[str]:
-        """Those of our chains that belong to this run."""
+        """Select the chain names that belong to this run."""
         return list(names)
 
 
@@ -86,9 +82,7 @@ async def block(
     spared: Iterable[int] = (),
     answering: Mapping[str, int] | None = None,
 ) -> None:
-    """Drops what comes from these sources (name -> address), except TCP to and from spared ports, and TCP from the port
-    on which a source accepts connections, if `answering` (name -> port) has it. Can be repeated without harm. Raises
-    Trouble."""
+    """Drop packets from `sources`, except on `spared` ports and from each source's `answering` port. Idempotent."""
     rules = [f"-p tcp --{end} {port} -j RETURN" for port in spared for end in ("sport", "dport")]
     for name, address in sources.items():
         if answering and name in answering:
@@ -105,9 +99,10 @@ async def unblock(node: Node, chain: str) -> None:
 def queue_rules(
     chain: str, sources: Iterable[str], queue: int, *, spared: Iterable[int] = (), probes: ProbePorts = USUAL
 ) -> str:
-    """A command that queues what comes from these addresses, for whoever listens; if nobody does, packets pass. It
-    leaves alone copies that were injected here (they come from the loopback device), answers to pings, probes of
-    reachability, and TCP to and from spared ports."""
+    """Return a command that queues packets from `sources`, or lets them pass if no agent is running.
+
+    Injected duplicates, ping replies, reachability probes and `spared` ports are exempt.
+    """
     rules = (
         "-i lo -j RETURN",
         "-p icmp --icmp-type echo-reply -j RETURN",
@@ -137,5 +132,5 @@ async def leftovers(node: Node) -> list[str]:
 
 
 def our_chains(rules: str) -> list[str]:
-    """Those of our chains that `iptables -S` mentions."""
+    """Extract raftstorm's chain names from the output of `iptables -S`."""
     return sorted({word for line in rules.splitlines() for word in line.split() if word.startswith(PREFIX)})

@@ -1,4 +1,4 @@
-"""What a node's /proc says about a process."""
+"""Signals processes on a node and reads their state from /proc."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def signal(node: Node, pid: int, name: str, until: str) -> str:
     return state_letter(await run(node, script))
 
 
-def state_letter(printed: str) -> str:
-    """What `state_command` printed: the letter, or GONE."""
-    letter = printed.strip()
+def state_letter(output: str) -> str:
+    """Parse the output of `state_command` into a state letter or GONE."""
+    letter = output.strip()
     return GONE if not letter or letter in _DEAD else letter

@@ -1,14 +1,10 @@
-"""Network faults by a barrier (barrier.py): a packet filter on containers and hosts, a relay on a single machine.
+"""Injects and verifies network partitions.
 
-Each fault has its own rules, so cuts of several faults add up, and healing removes the rules of one fault and nothing
-else: neither another fault's nor the machine's own. The harness and clients use other addresses than peers do, so they
-are never cut off.
+Each fault has its own rules, so faults overlap and heal independently. Clients and the harness are never cut off.
 
-A cut is proven when probes from the source go unanswered *and* the target's rule has held something back; it always
-has, because it holds back the probes themselves. The cut is lifted when the rule is gone and a probe is answered. If
-another fault still cuts a link in either direction, there is no probe, since a probe needs both: then the missing rule
-has to be enough. A rule also holds nothing back if another fault's rule comes before it on the link: there the proof is
-that the rule exists, and the silence.
+A cut is verified when probes get no response and the rule has blocked traffic; the second condition is waived if
+another fault cuts the same link. Healing is verified when the rule is gone and a probe succeeds; the probe is skipped
+while another fault cuts either direction.
 """
 
 from __future__ import annotations
@@ -27,11 +23,11 @@ from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
 CUT_PROBE_S: Final = 0.25
-"""An answer takes a tenth of a millisecond, so this much silence means that the link is cut."""
+"""The silence that counts as a cut. A response normally takes 0.1 ms."""
 CUT_PROOFS: Final = 3
-"""On a very busy machine, a packet may take longer than a probe waits."""
+"""The number of verification attempts, since a packet can outlast a probe on a busy machine."""
 HEALED_PROBE_S: Final = 1.0
-"""Only used up if there is no answer."""
+"""The probe timeout when a link is expected to work."""
 
 
 class ShellNetwork:
@@ -42,30 +38,29 @@ class ShellNetwork:
         barrier: Barrier | None = None,
         detector: BypassDetector | None = None,
     ) -> None:
-        """`barrier` None: a packet filter."""
         self._world = world
-        self._barrier = barrier or PacketFilter()
+        self._blocker = barrier or PacketFilter()
         self._detector = detector
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
 
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
-        # Noted before anything is done: a cut that fails half way has to be healed too.
+        # Recorded first, so that a partly applied cut is healed too.
         self._cuts[fault] = frozenset(links)
         try:
             return await self._cut(fault, self._cuts[fault])
-        except Trouble as trouble:
-            return evidence({}, [str(trouble)])
+        except Trouble as error:
+            return evidence({}, [str(error)])
 
     async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
         sources = self._sources(links)
-        blocks = {name: self._barrier.block(self._nodes[name], fault, sources[name]) for name in sources}
+        blocks = {name: self._blocker.block(self._nodes[name], fault, sources[name]) for name in sources}
         await gather(self._world, blocks, name="cut")
-        proof = await self._proof(fault, links, sources)
+        proof = await self._verify_cut(fault, links, sources)
         for _ in range(CUT_PROOFS - 1):
             if proof.effective:
                 break
-            proof = await self._proof(fault, links, sources)
+            proof = await self._verify_cut(fault, links, sources)
         if bypasses := await self._bypasses(fault, links):
             return evidence(proof.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
         return proof
@@ -73,9 +68,11 @@ class ShellNetwork:
     async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
         return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
 
-    async def _proof(self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]) -> Evidence:
+    async def _verify_cut(
+        self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]
+    ) -> Evidence:
         outcomes = await self._probe(links, CUT_PROBE_S)
-        counts = {name: self._barrier.held(self._nodes[name], fault, sources[name]) for name in sources}
+        counts = {name: self._blocker.held(self._nodes[name], fault, sources[name]) for name in sources}
         held = await gather(self._world, counts, name="count")
         reached = [f"{link.source} still reaches {link.target}" for link in outcomes if outcomes[link] != SILENT]
         unproven = [
@@ -83,13 +80,13 @@ class ShellNetwork:
             for link in sorted(links)
             if not held[link.target][link.source] and not self._others_cut(link, fault)
         ]
-        return evidence({"probes": by_link(outcomes), self._barrier.counted: held}, reached + unproven)
+        return evidence({"probes": by_link(outcomes), self._blocker.counted: held}, reached + unproven)
 
     async def heal(self, fault: str) -> Evidence:
         try:
             healed = await self._heal(fault, self._cuts.get(fault, frozenset()))
-        except Trouble as trouble:
-            return evidence({}, [str(trouble)])
+        except Trouble as error:
+            return evidence({}, [str(error)])
         if healed.effective:
             self._cuts.pop(fault, None)
         return healed
@@ -97,11 +94,11 @@ class ShellNetwork:
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
         targets = self._sources(links)
         bypasses = await self._bypasses(fault, links)
-        unblocks = {name: self._barrier.unblock(self._nodes[name], fault) for name in targets}
+        unblocks = {name: self._blocker.unblock(self._nodes[name], fault) for name in targets}
         await gather(self._world, unblocks, name="heal")
         left = await self._leftovers(targets)
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
-        kept = [f"{name} still has the rules of {fault}" for name in left if self._barrier.rule_of(fault) in left[name]]
+        kept = [f"{name} still has the rules of {fault}" for name in left if self._blocker.rule_of(fault) in left[name]]
         details = {"probes": by_link(outcomes), "rules_left": kept, **({BYPASS: bypasses} if bypasses else {})}
         return evidence(details, kept + unreached(outcomes))
 
@@ -110,20 +107,20 @@ class ShellNetwork:
         try:
             left = await self._leftovers(self._nodes)
             outcomes = await self._probe(pairs, HEALED_PROBE_S)
-        except Trouble as trouble:
-            return evidence({}, [str(trouble)])
+        except Trouble as error:
+            return evidence({}, [str(error)])
         kept = [f"{name} still has the rules {', '.join(left[name])}" for name in left if left[name]]
         return evidence({"probes": by_link(outcomes)}, kept + unreached(outcomes))
 
     def _sources(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
-        """By target: the sources that it must no longer hear."""
+        """Group the links' source nodes by target."""
         sources: dict[str, dict[str, Node]] = {}
         for source, target in sorted(links):
             sources.setdefault(target, {})[source] = self._nodes[source]
         return sources
 
     def _uncut(self, links: Iterable[Link], fault: str) -> list[Link]:
-        """Those of this fault's links that no other fault cuts, in either direction."""
+        """Return the links that no other fault cuts in either direction."""
         return [
             link
             for link in links
@@ -134,17 +131,17 @@ class ShellNetwork:
         return any(link in cut for other, cut in self._cuts.items() if other != fault)
 
     async def _probe(self, links: Iterable[Link], timeout_s: float) -> dict[Link, str]:
-        """The outcome on each link. Every source asks all its targets in one command."""
+        """Probe the links, with one command per source node."""
         targets: dict[str, dict[str, Node]] = {}
         for source, target in sorted(links):
             targets.setdefault(source, {})[target] = self._nodes[target]
-        probes = {name: self._barrier.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
+        probes = {name: self._blocker.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
         outcomes = await gather(self._world, probes, name="probe")
         return {Link(source, target): outcomes[source][target] for source in outcomes for target in outcomes[source]}
 
     async def _leftovers(self, names: Iterable[str]) -> dict[str, list[str]]:
         return await gather(
-            self._world, {name: self._barrier.leftovers(self._nodes[name]) for name in names}, name="rules"
+            self._world, {name: self._blocker.leftovers(self._nodes[name]) for name in names}, name="rules"
         )
 
 

@@ -1,9 +1,7 @@
-"""Probes: can this node reach those? Asked from inside the node, over TCP, of all peers at once.
+"""Tests TCP reachability from one node to its peers.
 
-A closed port answers as well as an open one: "refused" proves that packets travel both ways. Only silence means that
-they do not. The kernel answers, not the server process, so a stopped or killed one can be probed too. Probes come from
-ports that packet faults leave alone, so that a slow or lossy link is not mistaken for a cut one, or the other way
-round.
+The kernel responds even for a paused or dead server, so "refused" proves that the link works and only silence means a
+cut. Probes use ports that packet faults exempt, so a lossy link is not mistaken for a cut one.
 """
 
 from __future__ import annotations
@@ -44,7 +42,7 @@ for word in sys.argv[4:]:
     dialing[dial.fileno()] = name, dial
 while dialing:
     left = deadline - time.monotonic()
-    answers = poll.poll(max(0, left) * 1000)  # also when it is late: what came while we got no processor did come
+    answers = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
     if left <= 0 and not answers:
         break
     for number, _ in answers:
@@ -67,7 +65,7 @@ def address(node: Node) -> tuple[str, int]:
 async def probe(
     source: Node, targets: Mapping[str, Node], *, timeout_s: float, ports: ProbePorts = USUAL
 ) -> dict[str, str]:
-    """By target: "open", "refused", "silent" or the error's name. Raises Trouble, ControlError."""
+    """Return "open", "refused", "silent" or an errno name for each target. Raises Trouble, ControlError."""
     words = [",".join(map(str, (name, *address(node)))) for name, node in targets.items()]
-    printed = await run(source, script(source, _SCRIPT, str(timeout_s), *map(str, ports), *words))
-    return {name: outcome for name, _, outcome in (line.partition(" ") for line in printed.splitlines())}
+    output = await run(source, script(source, _SCRIPT, str(timeout_s), *map(str, ports), *words))
+    return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}

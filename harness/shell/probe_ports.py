@@ -13,11 +13,11 @@ from raftstorm.harness.on_nodes.hindrance import FIRST_PROBE_PORT
 
 ALL: Final = 1 << 16
 LEAST: Final = 512
-"""The least number: a port can be reused a minute after it was used."""
+"""The smallest usable range, given that a port stays in TIME_WAIT for a minute."""
 
 
 class ProbePorts(NamedTuple):
-    """`size`: a power of two, of which `first` is a multiple, so that a mask matches them."""
+    """A port range whose size is a power of two and divides `first`."""
 
     first: int
     size: int
@@ -28,18 +28,17 @@ class ProbePorts(NamedTuple):
 
     @property
     def words(self) -> str:
-        """In the notation of iptables."""
+        """The range in iptables notation."""
         return f"{self.first}:{self.last}"
 
 
 USUAL: Final = ProbePorts(FIRST_PROBE_PORT, ALL - FIRST_PROBE_PORT)
-"""Above those that Linux assigns by default."""
+"""The ports above Linux's default ephemeral range."""
 
 
-def free_ports(given_out: Iterable[tuple[int, int]], used: Collection[int]) -> ProbePorts | None:
-    """The largest and highest range that none of these ranges (first, last) touches, and in which no server of ours
-    listens. None if it would be too small."""
-    ranges = [*given_out, *((port, port) for port in used)]
+def free_ports(ephemeral: Iterable[tuple[int, int]], used: Collection[int]) -> ProbePorts | None:
+    """Return the largest, highest range that avoids the ephemeral ranges and `used` ports, or None."""
+    ranges = [*ephemeral, *((port, port) for port in used)]
     size = USUAL.size
     while size >= LEAST:
         for first in range(ALL - size, 0, -size):

@@ -1,4 +1,4 @@
-"""Process faults by signal, proven by the process's state; restarts, proven by a new pid that answers."""
+"""Kills, pauses and restarts servers, verified by their process state and their responses."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ class ShellProcesses:
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
-    async def _each(self, names: Collection[str], act: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: act(self._nodes[node]) for node in names}, name=name)
+    async def _each(self, names: Collection[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _kill(self, node: Node) -> Details:
         pid = await self._pid(node)
@@ -63,11 +63,11 @@ class ShellProcesses:
 
     async def _wait_answer(self, node: Node, pid: int) -> None:
         deadline_s = max(traits(self._system).starts_within_s, ANSWER_DEADLINE_S)
-        last_ns = self._world.now() + int(deadline_s * 1e9)
+        deadline_ns = self._world.now() + int(deadline_s * 1e9)
         while await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
             if await process_state(node, pid) == GONE:
                 raise Trouble(f"{node.name}: the server process {pid} ended by itself; its log says why")
-            late_ns = self._world.now() - last_ns
+            late_ns = self._world.now() - deadline_ns
             if late_ns > 0 and late_ns > await starved_s(node, pid) * 1e9:
                 raise Trouble(f"{node.name}: process {pid} has not answered for {deadline_s:g} s")
             await self._world.sleep(ASK_AGAIN_S)

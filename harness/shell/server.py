@@ -1,9 +1,4 @@
-"""The server process of a node, whatever its system: started detached, under a clock that can be set wrong, found
-again, and removed with its data.
-
-Every place has the scripts node-start and node-pid (node_image/bin). They follow one rule: the pid that they print is
-the server's own. Each step is one command.
-"""
+"""Starts, finds and kills a node's server process through the node-start and node-pid scripts."""
 
 from __future__ import annotations
 
@@ -19,17 +14,17 @@ from raftstorm.harness.system import System
 START_TIMEOUT_S: Final = 60.0
 LOG: Final = "node.log"
 PID_FILE: Final = "server.pid"
-"""Written by node-start into the folder of state: the pid, and the process's start time (in ticks since the machine
-started)."""
+"""The file in the state directory that holds the server's pid and start time."""
 PROGRAMS: Final = "programs"
-"""The folder, in that of code, with programs that a run brings (harness/run/config/server_binary.py)."""
+"""The subdirectory of the code directory that holds the `--server` executable."""
 
 
 async def start_server(node: Node, command: Sequence[str], *, environment: Mapping[str, str] | None = None) -> int:
-    """Starts `command` in the folder of code, and returns its pid once it listens on the client port, or after ten
-    seconds if it does not listen yet. Its executable comes first, and is looked for among those that the run has
-    brought. Its output goes to node.log. If a server is running already, returns its pid. Raises ServerEnded if it ends
-    at once, and ControlError."""
+    """Start `command` as a daemon in the code directory, logging to node.log, and return its pid.
+
+    It waits up to ten seconds for the client port to open. If a server is already running, that pid is returned. A
+    `--server` executable comes first on PATH. Raises ServerEnded if the server exits immediately, or ControlError.
+    """
     layout = node.layout
     variables = [f"{name}={value}" for name, value in {**_clock(layout), **(environment or {})}.items()]
     start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port), *variables, *command]
@@ -41,8 +36,7 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
 
 
 def _clock(layout: Layout) -> dict[str, str]:
-    """Variables that make libfaketime give the process a wall clock that can be set wrong. If its clocks have to drift,
-    both get a rate that never changes, since a change would be a jump (docs/internals/how-faults-work.md)."""
+    """Return libfaketime's settings. A drift rate is fixed at startup, because changing it would be a jump."""
     if layout.clock_rate != 1:
         return {"LD_PRELOAD": layout.faketime, "FAKETIME": f"+0 x{layout.clock_rate:.6f}"}
     return {
@@ -56,8 +50,8 @@ def _clock(layout: Layout) -> dict[str, str]:
 async def server_pid(node: Node) -> int | None:
     """The pid of the server that `start_server` started, running or stopped; None if there is none. Raises
     ControlError."""
-    printed = await do(node, "find the server process", _find(node))
-    return int(printed) if printed.strip() else None
+    output = await do(node, "find the server process", _find(node))
+    return int(output) if output.strip() else None
 
 
 async def start_node(system: System, node: Node) -> int:
@@ -80,12 +74,12 @@ async def remove_data(node: Node) -> dict[str, Any]:
     """Removes everything on the node's disk. Returns how many files there were, and which are left. Raises
     ControlError."""
     data = shlex.quote(node.layout.data)
-    printed = await do(
+    output = await do(
         node,
         "remove the data",
         f"find {data} -type f | wc -l && find {data} -mindepth 1 -delete && sync {data} && find {data} -mindepth 1",
     )
-    files, *left = printed.split()
+    files, *left = output.split()
     return {"files": int(files), "left": left}
 
 
@@ -94,7 +88,7 @@ def _find(node: Node) -> str:
 
 
 def log_path(node: Node) -> str:
-    """What the server prints."""
+    """Return the path of the server's log on the node."""
     return f"{node.layout.logs}/{LOG}"
 
 
@@ -106,12 +100,12 @@ async def printed(node: Node) -> str:
 
 
 async def do(node: Node, doing: str, command: str, data: bytes = b"") -> str:
-    """The command's stdout. Raises ControlError if it fails; `doing` says what could not be done."""
-    finished = await node.control.run(command, input=data, timeout_s=START_TIMEOUT_S)
-    if finished.exit_code != 0:
-        raise ControlError(f"Could not {doing} on {node.name}: {last_words(finished)}")
-    return finished.stdout
+    """Run a command and return its stdout. On failure, raise ControlError("Could not {doing} ...")."""
+    result = await node.control.run(command, input=data, timeout_s=START_TIMEOUT_S)
+    if result.exit_code != 0:
+        raise ControlError(f"Could not {doing} on {node.name}: {last_words(result)}")
+    return result.stdout
 
 
-def last_words(finished: Finished) -> str:
-    return " / ".join(finished.stderr.split("\n")).strip(" /") or f"exit code {finished.exit_code}, and no word."
+def last_words(result: Finished) -> str:
+    return " / ".join(result.stderr.split("\n")).strip(" /") or f"exit code {result.exit_code}, no output."

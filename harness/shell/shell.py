@@ -1,4 +1,4 @@
-"""Small helpers that all capabilities through a shell share."""
+"""Helpers that run fault commands on nodes and collect their evidence."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
 Details = dict[str, Any]
-"""What one node shows: JSON values by name."""
+"""One node's observations, as JSON values by name."""
 
 
 class Trouble(Exception):
-    """Something on a node is not as it should be; `str(error)` says what, and becomes the evidence's trouble."""
+    """A fault could not be injected, verified or healed. The message becomes part of the evidence."""
 
 
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
     """The command's stdout. Raises Trouble if it fails, and ControlError if the node cannot be reached."""
-    finished = await node.control.run(command, input=input, timeout_s=timeout_s)
-    if finished.exit_code != 0:
-        raise Trouble(f"{node.name}: {reason(finished)}")
-    return finished.stdout
+    result = await node.control.run(command, input=input, timeout_s=timeout_s)
+    if result.exit_code != 0:
+        raise Trouble(f"{node.name}: {reason(result)}")
+    return result.stdout
 
 
 def script(node: Node, source: str, *arguments: str) -> str:
@@ -32,30 +32,29 @@ def script(node: Node, source: str, *arguments: str) -> str:
     return shlex.join([node.layout.python, "-S", "-E", "-c", source, *arguments])
 
 
-def reason(finished: Finished) -> str:
+def reason(result: Finished) -> str:
     """Why a command failed, in one line."""
-    lines = (finished.stderr or finished.stdout).strip().splitlines()
-    return lines[-1] if lines else f"exit code {finished.exit_code}"
+    lines = (result.stderr or result.stdout).strip().splitlines()
+    return lines[-1] if lines else f"exit code {result.exit_code}"
 
 
-def evidence(details: Mapping[str, Any], troubles: Iterable[str]) -> Evidence:
-    """Effective if there is no trouble."""
-    listed = list(troubles)
+def evidence(details: Mapping[str, Any], errors: Iterable[str]) -> Evidence:
+    """Build evidence that is effective only if there are no errors."""
+    listed = list(errors)
     return Evidence(effective=not listed, details=dict(details), trouble="; ".join(listed) or None)
 
 
-async def on_each(world: World, acts: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:
-    """Acts on several nodes (by name) at once. Trouble on one node makes the whole ineffective, but hides no other
-    node's details. Raises ControlError."""
-    told = await gather(world, {node: _told(act) for node, act in acts.items()}, name=name)
-    return evidence(told, [details["trouble"] for details in told.values() if "trouble" in details])
+async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:
+    """Run an action per node concurrently. One failure makes the evidence ineffective, but keeps all details."""
+    response = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
+    return evidence(response, [details["trouble"] for details in response.values() if "trouble" in details])
 
 
-async def _told(act: Awaitable[Details]) -> Details:
+async def _details_or_error(action: Awaitable[Details]) -> Details:
     try:
-        return await act
-    except Trouble as trouble:
-        return {"trouble": str(trouble)}
+        return await action
+    except Trouble as error:
+        return {"trouble": str(error)}
 
 
 def by_name(nodes: Iterable[Node]) -> dict[str, Node]:

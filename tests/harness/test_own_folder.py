@@ -1,4 +1,4 @@
-"""What lies under a name that can be guessed is out of other users' reach."""
+"""The per-user temporary directory is protected from other users."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.cluster.docker.image.build import _one_at_a_time
+from raftstorm.harness.cluster.docker.image.build import _build_lock
 from raftstorm.harness.cluster.own_folder import own_folder
 from raftstorm.harness.errors import CannotRun
 
@@ -20,7 +20,7 @@ def shared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / f"raftstorm-{os.getuid()}"
 
 
-def test_it_is_for_this_user_alone(shared: Path) -> None:
+def test_directory_is_private(shared: Path) -> None:
     assert own_folder() == own_folder() == shared
     assert stat.S_IMODE(shared.stat().st_mode) == 0o700
 
@@ -38,11 +38,11 @@ def test_a_link_and_a_folder_that_others_may_write_are_refused(shared: Path) -> 
         own_folder()
 
 
-def test_the_lock_of_image_builds_lies_in_it(shared: Path) -> None:
+def test_image_build_lock_is_inside(shared: Path) -> None:
     """A link under the name that it would have beside the folder is not followed."""
     precious = shared.parent / "precious"
     precious.write_text("kept")
     (shared.parent / f"raftstorm-image-{os.getuid()}.lock").symlink_to(precious)
-    with _one_at_a_time(lambda line: None):
+    with _build_lock(lambda line: None):
         assert [path.name for path in shared.iterdir()] == ["image.lock"]
     assert precious.read_text() == "kept"

@@ -113,7 +113,7 @@ def test_a_host_without_tcpdump_is_told_before_anything_is_made(
     finally:
         machine.run("mv /opt/tcpdump /usr/bin")
     err = capsys.readouterr().err
-    assert (code, err.splitlines()[-1]) == (3, "raftstorm: Host h2 (127.0.0.1) cannot take a node: it lacks tcpdump.")
+    assert (code, err.splitlines()[-1]) == (3, "raftstorm: Host h2 (127.0.0.1) cannot run a node: it lacks tcpdump.")
 
 
 def test_a_line_that_is_cut_is_trouble_and_no_finding(

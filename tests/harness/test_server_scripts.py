@@ -1,4 +1,4 @@
-"""node-start and node-pid, as they are, on this machine: in a folder of their own, with a server of a few lines."""
+"""The node-start and node-pid scripts, run locally with a tiny server."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_a_server_is_started_once_found_and_started_again(state: Path) -> None:
     assert (state / "faketime").read_text() == "+5\n"
 
 
-def test_libfaketime_leaves_no_names_behind_when_its_process_is_killed(state: Path) -> None:
+def test_killed_server_leaves_no_libfaketime_files(state: Path) -> None:
     port = free_port()
     (state / "faketime").write_text("+500\n")
     variables = [
@@ -104,14 +104,14 @@ def test_libfaketime_leaves_no_names_behind_when_its_process_is_killed(state: Pa
     os.kill(int(server), signal.SIGKILL)
 
 
-def test_a_server_that_ends_at_once_says_its_last_words(state: Path) -> None:
+def test_early_exit_reports_the_log(state: Path) -> None:
     ended = start(state, "raise SystemExit('no disk')", free_port())
     assert ended.returncode == 1
     assert "no disk" in ended.stderr
     assert pid(state) == ""
 
 
-def test_a_pid_that_was_given_away_again_is_not_the_servers(tmp_path: Path) -> None:
+def test_reused_pid_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "server.pid").write_text(f"{os.getpid()} 12345\n")
     assert pid(tmp_path) == ""
     own = Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19]
@@ -119,7 +119,7 @@ def test_a_pid_that_was_given_away_again_is_not_the_servers(tmp_path: Path) -> N
     assert pid(tmp_path) == str(os.getpid())
 
 
-def test_a_server_that_is_a_child_of_what_was_started(state: Path) -> None:
+def test_server_behind_a_wrapper(state: Path) -> None:
     """Its sockets are not among the files of the process that was started."""
     port = free_port()
     source = f"import subprocess, sys\nsubprocess.run([sys.executable, '-S', '-c', {LISTENS.format(port=port)!r}])"

@@ -1,0 +1,1 @@
+"""The Docker backend, which also works with Podman."""

@@ -1,8 +1,7 @@
-"""Finds out which engine to use, and which setting chose it, without asking the engine.
+"""Finds the Docker engine to use.
 
-The order is that of the docker command: DOCKER_HOST, then a context (named by DOCKER_CONTEXT, or else by `docker
-context use`). If neither is set, the docker command uses one fixed socket. raftstorm uses the first one that answers of
-that socket and those of rootless engines and of Podman, so that a single engine is found without any settings.
+The precedence is that of the docker command: DOCKER_HOST, DOCKER_CONTEXT, then the current context. Without any of
+them, the standard, rootless and Podman sockets are tried in turn.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ import msgspec
 
 from raftstorm.harness.errors import CannotRun
 
-_USUAL: Final = "unix:///var/run/docker.sock"
+_DEFAULT_SOCKET: Final = "unix:///var/run/docker.sock"
 _PODMAN: Final = "unix:///run/podman/podman.sock"
 _DEFAULT: Final = "default"
 """The name that stands for no context."""
@@ -29,7 +28,7 @@ _DEFAULT: Final = "default"
 
 @dataclass(frozen=True)
 class Tls:
-    """PEM files, if there are any. `verify`: the engine must have a certificate that `authority` has signed."""
+    """The PEM files for a TLS connection. With `verify`, the engine's certificate must be signed by `authority`."""
 
     authority: Path | None
     certificate: Path | None
@@ -46,17 +45,17 @@ class EngineAddress:
 
 
 def find() -> EngineAddress:
-    """Raises CannotRun if a setting names a context that does not exist."""
+    """Return the configured engine's address. Raises CannotRun if the selected context does not exist."""
     if host := os.environ.get("DOCKER_HOST"):
         return EngineAddress(host, "DOCKER_HOST", _tls_of_environment())
     for named_by, name in (("DOCKER_CONTEXT", os.environ.get("DOCKER_CONTEXT")), ("`docker context use`", _current())):
         if name:
-            return _usual() if name == _DEFAULT else _of_context(name, named_by)
-    return _usual()
+            return _default_engine() if name == _DEFAULT else _of_context(name, named_by)
+    return _default_engine()
 
 
 def is_here() -> bool:
-    """Whether the engine shares this machine's kernel, as far as its address says. (Docker Desktop's does not.)"""
+    """Return True if the address suggests that the engine shares this machine's kernel."""
     try:
         return sys.platform == "linux" and find().url.startswith("unix://")
     except CannotRun:
@@ -64,35 +63,35 @@ def is_here() -> bool:
 
 
 def knock(path: str) -> None:
-    """Raises OSError if nothing answers at this socket."""
-    with socket.socket(socket.AF_UNIX) as line:
-        line.connect(path)
+    """Raise OSError if nothing listens on this Unix socket."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(path)
 
 
-def _usual() -> EngineAddress:
-    for url in (_USUAL, *_other_sockets()):
+def _default_engine() -> EngineAddress:
+    for url in (_DEFAULT_SOCKET, *_other_sockets()):
         with suppress(OSError):
             knock(url.removeprefix("unix://"))
             return EngineAddress(url)
-    return EngineAddress(_USUAL)
+    return EngineAddress(_DEFAULT_SOCKET)
 
 
 def _other_sockets() -> Iterator[str]:
-    """Those of Docker without root, and of Podman without and with root."""
+    """Yield the sockets of rootless Docker, rootless Podman and rootful Podman."""
     own = os.environ.get("XDG_RUNTIME_DIR") or f"/run/user/{os.getuid()}"
     yield from (f"unix://{own}/docker.sock", f"unix://{own}/podman/podman.sock", _PODMAN)
 
 
 def _configuration() -> Path:
-    """The docker command's folder."""
+    """Return the docker command's configuration directory."""
     return Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
 
 
 def _current() -> str | None:
-    """The context that is in use. A file that cannot be read names none, as for the docker command."""
+    """Return the current context. Like the docker command, ignore an unreadable configuration."""
     with suppress(OSError, msgspec.DecodeError):
-        told = msgspec.json.decode((_configuration() / "config.json").read_bytes())
-        name = told.get("currentContext") if isinstance(told, dict) else None
+        config = msgspec.json.decode((_configuration() / "config.json").read_bytes())
+        name = config.get("currentContext") if isinstance(config, dict) else None
         return name if isinstance(name, str) else None
     return None
 

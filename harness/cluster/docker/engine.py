@@ -1,4 +1,4 @@
-"""The connection to the Docker engine, and its errors in one sentence each."""
+"""Connects to the Docker engine and translates its errors into one-line messages."""
 
 from __future__ import annotations
 
@@ -20,29 +20,29 @@ from raftstorm.harness.cluster.docker.address import EngineAddress, find, knock
 from raftstorm.harness.errors import CannotRun
 
 RUN_LABEL: Final = "raftstorm.run"
-"""On every container, network and volume that a run creates: the run's name."""
+"""The label that holds the run's name, on each of its containers, networks and volumes."""
 OWNER_LABEL: Final = "raftstorm.owner"
-"""The process that created it (harness.cluster.owner)."""
+"""The label that identifies the harness process that created a resource."""
 KEEP_LABEL: Final = "raftstorm.keep"
 """Present if the cluster should outlive its run (--keep)."""
 NODE_LABEL: Final = "raftstorm.node"
-"""On containers and volumes: the node's name."""
+"""The label that holds the node's name, on containers and volumes."""
 IMAGE_LABEL: Final = "raftstorm.image"
-"""On every image of ours: base or node."""
+"""The label on raftstorm's images. Its value is `base` or `node`."""
 
 _TIMEOUT_S: Final = 120
-_KNOCK_S: Final = 10.0
+_PROBE_TIMEOUT_S: Final = 10.0
 _SSH_PORT: Final = 22
 _POOL: Final = 32
 _ANY_VERSION: Final = "1.41"
-"""The API version of a client that asks only for the engine's version, which does not depend on it."""
+"""A placeholder API version for the request that discovers the real one."""
 
 
 def connect() -> docker.DockerClient:
-    """A client of the chosen engine (harness.cluster.docker.address). The caller has to close it. Raises CannotRun."""
+    """Connect to the configured engine. The caller must close the client. Raises CannotRun."""
     engine = find()
     try:
-        _knock(engine.url)
+        _probe(engine.url)
         return _client(engine)
     except (docker.errors.DockerException, requests.RequestException, SSHException, OSError, EOFError) as error:
         raise CannotRun(_unreachable(engine, error)) from error
@@ -51,15 +51,15 @@ def connect() -> docker.DockerClient:
 def _client(engine: EngineAddress) -> docker.DockerClient:
     tls = _tls_of(engine)
     if not tls:
-        return _speaking("auto", engine)
-    # Where the environment names authorities for everything (REQUESTS_CA_BUNDLE), the engine's own would be passed over
-    # for them. That can only be told to a client that is there, and one that finds out the version asks before.
-    with closing(_alone(_speaking(_ANY_VERSION, engine, tls), engine)) as first:
+        return _create_client("auto", engine)
+    # REQUESTS_CA_BUNDLE would override the engine's CA. That can be disabled only on an existing client, but
+    # version="auto" already sends a request from the constructor.
+    with closing(_ignore_environment(_create_client(_ANY_VERSION, engine, tls), engine)) as first:
         version = first.api.version(api_version=False)["ApiVersion"]
-    return _alone(_speaking(version, engine, tls), engine)
+    return _ignore_environment(_create_client(version, engine, tls), engine)
 
 
-def _speaking(version: str, engine: EngineAddress, tls: TLSConfig | bool = False) -> docker.DockerClient:
+def _create_client(version: str, engine: EngineAddress, tls: TLSConfig | bool = False) -> docker.DockerClient:
     return docker.DockerClient(
         base_url=_with_port(engine.url),
         tls=tls,
@@ -70,29 +70,29 @@ def _speaking(version: str, engine: EngineAddress, tls: TLSConfig | bool = False
     )
 
 
-def _alone(client: docker.DockerClient, engine: EngineAddress) -> docker.DockerClient:
+def _ignore_environment(client: docker.DockerClient, engine: EngineAddress) -> docker.DockerClient:
     """Makes the client ignore the environment, except for proxies."""
     client.api.proxies = get_environ_proxies(engine.url.replace("tcp://", "https://"))
     client.api.trust_env = False
     return client
 
 
-def _knock(url: str) -> None:
+def _probe(url: str) -> None:
     """Tries the engine's socket or port. If nothing answers, docker-py would leave a socket open, or wait for
     minutes."""
     parts = urlsplit(url)
     if parts.scheme == "unix":
         knock(url.removeprefix("unix://"))
     elif parts.scheme == "tcp" and parts.hostname and parts.port:
-        socket.create_connection((parts.hostname, parts.port), _KNOCK_S).close()
+        socket.create_connection((parts.hostname, parts.port), _PROBE_TIMEOUT_S).close()
 
 
 def ssh_host(url: str) -> tuple[str, int]:
-    """The address of the SSH server of ssh://NAME: ~/.ssh/config may give it another name and port."""
+    """Return the host and port of an ssh:// URL, applying ~/.ssh/config."""
     parts, file = urlsplit(url), Path.home() / ".ssh" / "config"
     name = parts.hostname or ""
-    said = SSHConfig.from_path(str(file)).lookup(name) if file.exists() else {}
-    return said.get("hostname", name), parts.port or int(said.get("port", _SSH_PORT))
+    config = SSHConfig.from_path(str(file)).lookup(name) if file.exists() else {}
+    return config.get("hostname", name), parts.port or int(config.get("port", _SSH_PORT))
 
 
 def _with_port(url: str) -> str:
@@ -112,14 +112,14 @@ def _tls_of(engine: EngineAddress) -> TLSConfig | bool:
 
 
 @contextmanager
-def told(doing: str) -> Iterator[None]:
-    """Turns errors of the engine in the body into a CannotRun that says what was being done."""
+def told(action: str) -> Iterator[None]:
+    """Convert engine errors into CannotRun. `action` completes the message "Docker could not ..."."""
     try:
         yield
     except docker.errors.DockerException as error:
-        raise CannotRun(f"Docker could not {doing}: {reason(error)}.") from error
+        raise CannotRun(f"Docker could not {action}: {reason(error)}.") from error
     except (requests.RequestException, SSHException) as error:
-        raise CannotRun(f"Docker stopped answering when asked to {doing}: {error}.") from error
+        raise CannotRun(f"Docker stopped answering when asked to {action}: {error}.") from error
 
 
 def reason(error: docker.errors.DockerException) -> str:
@@ -132,12 +132,12 @@ def _unreachable(engine: EngineAddress, error: BaseException) -> str:
     cause = _root_cause(error)
     if isinstance(cause, PermissionError):
         return f"Docker at {engine.url} refuses this user: add the user to the group docker, or run as root."
-    said = (isinstance(cause, OSError) and cause.strerror) or str(error).rstrip(".")
+    detail = (isinstance(cause, OSError) and cause.strerror) or str(error).rstrip(".")
     if engine.url.startswith("ssh://"):
-        said = "the command ssh " + ("is missing" if isinstance(cause, FileNotFoundError) else "got no answer")
+        detail = "the command ssh " + ("is missing" if isinstance(cause, FileNotFoundError) else "got no answer")
     named = f", which {engine.named_by} names: start it, or name another"
     usual = ": install Docker Engine, or Podman, and start it"
-    return f"No Docker engine answers at {engine.url} ({said}){named if engine.named_by else usual}."
+    return f"No Docker engine answers at {engine.url} ({detail}){named if engine.named_by else usual}."
 
 
 def _root_cause(error: BaseException) -> BaseException:

@@ -1,8 +1,4 @@
-"""Whether containers can have disks that fail: a file system in user space (node_image/disk) needs the machine's FUSE.
-
-Only an engine on this machine is checked. On another machine, creating the containers fails if FUSE is missing, before
-anything runs in them.
-"""
+"""Checks for /dev/fuse, which power and disk faults need. A remote engine reports it when containers start."""
 
 from __future__ import annotations
 
@@ -13,7 +9,7 @@ from raftstorm.harness.cluster.docker.address import is_here
 
 DEVICE: Final = "/dev/fuse"
 NEED_IT: Final = ("power", "disks")
-"""Fields of harness.cluster.Capabilities."""
+"""The fields of `Capabilities` that require FUSE."""
 MISSING: Final = f"there is no {DEVICE} on this machine (`modprobe fuse` creates it, if the kernel has FUSE)"
 
 

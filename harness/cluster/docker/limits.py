@@ -1,12 +1,9 @@
-"""Limits of a container: how much processor time and memory everything in it may use.
+"""CPU and memory faults, set through the engine and verified in the container's cgroup.
 
-The engine sets them, and the node's own control group is the evidence. Once a quota is used up, the container gets no
-processor time for the rest of a tenth of a second, and the kernel counts how often that happens. The control connection
-is in the container too, so it is slower meanwhile.
+A CPU limit is verified by the kernel's throttling counter. It also slows the node's sshd.
 
-To use up the memory, the limit is set a little above what is in use, the server is marked as the first process for the
-kernel to kill, and a program (harness.on_nodes.hunger) takes the rest in large steps until the server is gone. That
-program is marked as the second. The limit stays, and the server is down, until the fault ends.
+A memory fault sets the limit just above current usage, makes the server the OOM killer's first choice, and allocates
+memory until the server is killed. The server stays down until the fault is healed.
 """
 
 from __future__ import annotations
@@ -29,18 +26,18 @@ from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
 Update = Callable[..., Awaitable[None]]
-"""update(node, **limits): what docker-py's update_container takes. Raises CannotRun."""
+"""A function that applies docker-py's `update_container` arguments to a node. Raises CannotRun."""
 
 PERIOD_US: Final = 100_000
 NONE: Final = -1
 HEADROOM_BYTES: Final = 8 << 20
-"""Room between what is in use and the limit: other processes take part of it before the limit is in force."""
+"""The margin above current usage, which may grow before the limit applies."""
 SEEN_S: Final = 3.0
 """How long the effect of a limit may take to show."""
 LOOK_AGAIN_S: Final = 0.05
-_HUNGER: Final = Path(hunger.__file__).read_bytes()
+_MEMORY_HOG: Final = Path(hunger.__file__).read_bytes()
 
-_GROUP: Final = """\
+_READ_CGROUP: Final = """\
 c=/sys/fs/cgroup
 if [ -e $c/cpu.max ]; then
     read -r quota _ < $c/cpu.max; read -r limit < $c/memory.max; read -r used < $c/memory.current
@@ -55,12 +52,14 @@ while read -r name value; do [ $name = oom_kill ] && kills=$value; done < $memor
 while read -r name value _; do [ $name = MemTotal: ] && break; done < /proc/meminfo
 echo "$quota $throttled $limit $used $kills $value"
 """
-"""The shell does all of it: on a node with hardly any processor time, starting one program costs more than all this."""
+"""Uses only shell built-ins, because starting a program is very slow on a throttled node."""
 
 
 def why_none(engine: Mapping[str, Any]) -> str:
-    """Why containers cannot be limited; empty if they can. `engine`: what it reports about itself. With control groups
-    of version 1, Podman without root claims to have limits, but has none."""
+    """Return why the engine cannot limit containers, or an empty string.
+
+    Rootless Podman on cgroup v1 claims to support limits, but ignores them.
+    """
     without_groups = engine.get("Rootless") and engine.get("CgroupVersion") == "1"
     if engine.get("CpuCfsQuota") and engine.get("MemoryLimit") and not without_groups:
         return ""
@@ -68,9 +67,7 @@ def why_none(engine: Mapping[str, Any]) -> str:
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a node's control group. `quota_us`: microseconds per tenth of a second, None for no limit;
-    `throttled`: in how many tenths of a second it was used up; `oom_kills`: how many processes were killed at the
-    memory limit."""
+    """A node's cgroup counters. `quota_us` is per 100 ms period, and `throttled` counts exhausted periods."""
 
     quota_us: int | None
     throttled: int
@@ -115,13 +112,13 @@ class ContainerLimits:
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
-    async def _each(self, names: Collection[str], act: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: act(self._nodes[node]) for node in names}, name=name)
+    async def _each(self, names: Collection[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _limit_cpu(self, node: Node, share: float) -> Details:
         before = await group(node)
         await self._set(node, cpu_period=PERIOD_US, cpu_quota=max(int(share * PERIOD_US), 1000))
-        now = await self._seen(node, lambda now: now.quota_us is not None and now.throttled > before.throttled)
+        now = await self._wait_for(node, lambda now: now.quota_us is not None and now.throttled > before.throttled)
         if now is None:
             raise Trouble(f"{node.name}: it has not used up its share of {share:g} of a processor for {SEEN_S:g} s")
         return {"quota_us": now.quota_us, "throttled": now.throttled - before.throttled}
@@ -142,13 +139,13 @@ class ContainerLimits:
             raise Trouble(f"{node.name}: no server process is running")
         limit = before.used_bytes + HEADROOM_BYTES
         await self._set(node, mem_limit=limit, memswap_limit=limit)
-        now, state, said = await _hunger(node, pid, limit)
-        last_ns = self._world.now() + int(SEEN_S * 1e9)
-        while not (proven := now.oom_kills > before.oom_kills and state == GONE) and self._world.now() < last_ns:
+        now, state, hog_output = await _exhaust_memory(node, pid, limit)
+        deadline_ns = self._world.now() + int(SEEN_S * 1e9)
+        while not (proven := now.oom_kills > before.oom_kills and state == GONE) and self._world.now() < deadline_ns:
             await self._world.sleep(LOOK_AGAIN_S)
             now, state = await group(node), await process_state(node, pid)
         if not proven:
-            raise Trouble(f"{node.name}: process {pid} is in state {state} though all memory was taken ({said})")
+            raise Trouble(f"{node.name}: process {pid} is in state {state} though all memory was taken ({hog_output})")
         return {"pid": pid, "state": state, "limit_bytes": now.limit_bytes, "oom_kills": now.oom_kills}
 
     async def _unlimit_memory(self, node: Node) -> Details:
@@ -175,38 +172,36 @@ class ContainerLimits:
         except CannotRun as error:
             raise Trouble(f"{node.name}: {error}") from error
 
-    async def _seen(self, node: Node, shows: Callable[[Group], bool]) -> Group | None:
-        """The group as soon as it satisfies `shows`; None if it does not in time."""
-        last_ns = self._world.now() + int(SEEN_S * 1e9)
-        while not shows(now := await group(node)):
-            if self._world.now() > last_ns:
+    async def _wait_for(self, node: Node, predicate: Callable[[Group], bool]) -> Group | None:
+        """Poll the cgroup until it satisfies the predicate. Return None on timeout."""
+        deadline_ns = self._world.now() + int(SEEN_S * 1e9)
+        while not predicate(now := await group(node)):
+            if self._world.now() > deadline_ns:
                 return None
             await self._world.sleep(LOOK_AGAIN_S)
         return now
 
 
-async def _hunger(node: Node, pid: int, limit_bytes: int) -> tuple[Group, str, str]:
-    """Uses up the memory. Returns the group and the server's state afterwards, and the output of the program, which may
-    have been killed as well, after the server. This is one command, since five nodes that are hit together share the
-    same processors."""
+async def _exhaust_memory(node: Node, pid: int, limit_bytes: int) -> tuple[Group, str, str]:
+    """Exhaust the node's memory. Return the cgroup, the server's process state and the allocator's output."""
     take = (
         f"kill -STOP {pid}; {node.layout.python} -S -E - {pid} {limit_bytes} 2>&1; kill -CONT {pid} 2> /dev/null; echo"
     )
-    take = f"{take}; {_GROUP}{state_command(pid)}; true"
-    printed = await run(node, take, input=_HUNGER, timeout_s=TIMEOUT_S)
-    said, _, rest = printed.rpartition("\n\n") if "\n\n" in printed else ("", "", printed.lstrip())
+    take = f"{take}; {_READ_CGROUP}{state_command(pid)}; true"
+    output = await run(node, take, input=_MEMORY_HOG, timeout_s=TIMEOUT_S)
+    hog_output, _, rest = output.rpartition("\n\n") if "\n\n" in output else ("", "", output.lstrip())
     numbers, _, state = rest.partition("\n")
-    return parsed(numbers), state_letter(state), said.strip()
+    return parsed(numbers), state_letter(state), hog_output.strip()
 
 
 async def group(node: Node) -> Group:
-    """Raises Trouble, ControlError."""
-    return parsed(await run(node, _GROUP))
+    """Read a node's cgroup. Raises Trouble, ControlError."""
+    return parsed(await run(node, _READ_CGROUP))
 
 
-def parsed(printed: str) -> Group:
-    """What the script prints: quota, throttled, limit ("max": none), used, kills, and the machine's memory in KiB."""
-    quota, throttled, limit, used, kills, machine_kib = printed.split()
+def parsed(output: str) -> Group:
+    """Parse the script's output: quota, throttled periods, limit, usage, OOM kills and total memory in KiB."""
+    quota, throttled, limit, used, kills, machine_kib = output.split()
     machine_bytes = int(machine_kib) * 1024
     return Group(
         quota_us=None if quota in ("max", "-1") else int(quota),

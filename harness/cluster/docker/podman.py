@@ -1,4 +1,4 @@
-"""Where Podman differs from Docker, although it speaks Docker's API."""
+"""Workarounds for the differences between Podman's API and Docker's."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import requests
 
 from raftstorm.harness.cluster.docker.engine import told
 
-_OWN_WORDS: Final = {
+_PODMAN_FIELDS: Final = {
     "cpu_period": ("cpu", "period"),
     "cpu_quota": ("cpu", "quota"),
     "mem_limit": ("memory", "limit"),
@@ -20,8 +20,8 @@ _OWN_WORDS: Final = {
 
 
 def name_and_version(client: docker.DockerClient) -> str:
-    """Such as `Docker 28.3.0`. Raises CannotRun."""
-    with told("tell its version"):
+    """Return a description such as `Docker 28.3.0`. Raises CannotRun."""
+    with told("report its version"):
         return f"{'Podman' if _is_podman(client) else 'Docker'} {client.version()['Version']}"
 
 
@@ -31,7 +31,7 @@ def _is_podman(client: docker.DockerClient) -> bool:
 
 
 def limit(client: docker.DockerClient, container: str, **limits: Any) -> None:
-    """`limits`: what docker-py's update_container takes. Raises DockerException."""
+    """Apply docker-py's `update_container` arguments on either engine. Raises DockerException."""
     try:
         client.api.update_container(container, **limits)
     except docker.errors.NotFound:
@@ -43,7 +43,7 @@ def limit(client: docker.DockerClient, container: str, **limits: Any) -> None:
 def _limit_by_podman(client: docker.DockerClient, container: str, limits: Mapping[str, int]) -> None:
     """Old versions can do this only through Podman's own API, which uses the same socket."""
     resources: dict[str, dict[str, int]] = {}
-    for name, (kind, field) in _OWN_WORDS.items():
+    for name, (kind, field) in _PODMAN_FIELDS.items():
         if name in limits:
             resources.setdefault(kind, {})[field] = limits[name]
     url = f"{client.api.base_url}/v4.3.0/libpod/containers/{container}/update"

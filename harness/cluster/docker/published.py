@@ -28,7 +28,7 @@ from raftstorm.harness.node.layout import CLIENT_PORT
 LOOPBACK: Final = "127.0.0.1"
 _DIAL_S: Final = 5.0
 _GREETED_S: Final = 10.0
-_AGAIN_S: Final = 0.1
+_RETRY_INTERVAL_S: Final = 0.1
 _HELLO: Final = b"hello"
 _GREETER: Final = f"""\
 import socket
@@ -42,8 +42,8 @@ _CONTAINER: Final = re.compile(r"containers/([0-9a-f]{64})/\S* /etc/hostname ")
 
 
 def published_at(client: docker.DockerClient) -> str:
-    """Raises CannotRun."""
-    container = _container_around_us(client)
+    """Return the address on which nodes should publish their ports. Raises CannotRun."""
+    container = _enclosing_container(client)
     if container is not None and container["HostConfig"]["NetworkMode"] != "host":
         return _gateway(container)
     url = urlsplit(find().url)
@@ -54,8 +54,7 @@ def published_at(client: docker.DockerClient) -> str:
 
 @contextmanager
 def at(host: str) -> Iterator[None]:
-    """Wraps the start of a container that publishes ports there. Raises CannotRun, with advice if the engine's machine
-    does not have that address."""
+    """Add advice to the error that occurs when the engine's machine does not have the address `host`."""
     try:
         yield
     except CannotRun as error:
@@ -69,7 +68,7 @@ def at(host: str) -> Iterator[None]:
 
 
 def port_of(facts: dict[str, Any], port: int) -> int:
-    """The port at which a container's port is published. `facts`: what the engine says about the container."""
+    """Return the host port of a published port, given the container's inspect data."""
     return int(facts["NetworkSettings"]["Ports"][f"{port}/tcp"][0]["HostPort"])
 
 
@@ -88,47 +87,47 @@ def check_reached(client: docker.DockerClient, facts: dict[str, Any], node: str,
 
 
 def tried(client: docker.DockerClient, image: str, labels: Mapping[str, str]) -> str:
-    """Starts a container and returns the address at which its port was reached. Raises CannotRun."""
+    """Test port publishing with a temporary container, and return the address used. Raises CannotRun."""
     host, port = published_at(client), CLIENT_PORT
     ports: Any = {f"{port}/tcp": (host, None)}
     with at(host), told("start a container"):
-        made = client.containers.run(
+        container = client.containers.run(
             image, ["python3", "-c", _GREETER], detach=True, ports=ports, labels=dict(labels), init=True
         )
     try:
-        with told("look at a container"):
-            made.reload()
-        return _greeted(host, port_of(made.attrs, port))
+        with told("inspect a container"):
+            container.reload()
+        return _wait_greeting(host, port_of(container.attrs, port))
     finally:
         with told("remove a container"):
-            made.remove(force=True, v=True)
+            container.remove(force=True, v=True)
 
 
-def _greeted(host: str, port: int) -> str:
+def _wait_greeting(host: str, port: int) -> str:
     last = time.monotonic() + _GREETED_S
     while time.monotonic() < last:
-        with suppress(OSError), socket.create_connection((host, port), _DIAL_S) as line:
-            line.settimeout(_DIAL_S)
-            if line.recv(len(_HELLO)) == _HELLO:  # a published port accepts before anybody listens behind it
+        with suppress(OSError), socket.create_connection((host, port), _DIAL_S) as connection:
+            connection.settimeout(_DIAL_S)
+            if connection.recv(len(_HELLO)) == _HELLO:  # a published port accepts before anybody listens behind it
                 return host
-        time.sleep(_AGAIN_S)
+        time.sleep(_RETRY_INTERVAL_S)
     raise CannotRun(f"A port that the engine published on {host} cannot be reached from here.")
 
 
 def _listens(client: docker.DockerClient, container: str, port: int) -> bool:
-    """Asks the container's own kernel."""
-    look = ["grep", "-qsE", f":{port:04X} [0-9A-F]+:0000 0A ", "/proc/net/tcp", "/proc/net/tcp6"]
-    with told("look whether a node listens"):
-        asked = client.api.exec_create(container, look)["Id"]
-        client.api.exec_start(asked)
-        return bool(client.api.exec_inspect(asked)["ExitCode"] == 0)
+    """Return True if a process in the container listens on the port."""
+    command = ["grep", "-qsE", f":{port:04X} [0-9A-F]+:0000 0A ", "/proc/net/tcp", "/proc/net/tcp6"]
+    with told("check whether a node listens"):
+        exec_id = client.api.exec_create(container, command)["Id"]
+        client.api.exec_start(exec_id)
+        return bool(client.api.exec_inspect(exec_id)["ExitCode"] == 0)
 
 
-def _container_around_us(client: docker.DockerClient) -> dict[str, Any] | None:
-    """What the engine says about the container that this process is in, if it is in one of that engine."""
+def _enclosing_container(client: docker.DockerClient) -> dict[str, Any] | None:
+    """Inspect the container in which raftstorm runs, if it belongs to this engine."""
     with suppress(OSError):
         for name in _CONTAINER.findall(_MOUNTS.read_text("utf-8", "replace")):
-            with told("tell in which container raftstorm runs"), suppress(docker.errors.NotFound):
+            with told("inspect raftstorm's own container"), suppress(docker.errors.NotFound):
                 found: dict[str, Any] = client.api.inspect_container(name)
                 shared = found["HostConfig"]["NetworkMode"].partition("container:")[2]
                 return client.api.inspect_container(shared) if shared else found
@@ -146,10 +145,10 @@ def _gateway(container: dict[str, Any]) -> str:
 
 
 def _address_of(host: str, port: int) -> str:
-    """The address of the machine that answers there: a name may have several."""
+    """Return the IP address that actually accepts connections, since a name may have several."""
     try:
-        with socket.create_connection((host, port), _DIAL_S) as line:
-            address = str(line.getpeername()[0])
+        with socket.create_connection((host, port), _DIAL_S) as connection:
+            address = str(connection.getpeername()[0])
     except OSError as error:
         raise CannotRun(
             f"Nodes are reached at the address of the engine's machine, but {host} does not answer at port {port} "

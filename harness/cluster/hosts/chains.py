@@ -1,5 +1,4 @@
-"""The packet filter's chains on a user's own hosts. Their names have the run's own prefix, and they let everything pass
-that is not traffic between nodes."""
+"""Names the iptables chains on SSH hosts with a per-run prefix, so that other rules are never touched."""
 
 from __future__ import annotations
 
@@ -10,13 +9,12 @@ from typing import Final
 from raftstorm.harness.shell.firewall import PREFIX, Chains
 from raftstorm.harness.shell.probe_ports import ProbePorts
 
-_MOST_LETTERS: Final = 28
+_MAX_NAME_LENGTH: Final = 28
 """The longest name of a chain that iptables accepts."""
 
 
 class RunChains(Chains):
-    """The chains whose names begin with `prefix`: another run may use the same host with other ports. `spared`: ports
-    of the control connection and of clients, since the harness may itself run on one of the hosts."""
+    """The chains of one run. `spared` ports are never filtered, because the harness may run on one of the hosts."""
 
     def __init__(self, prefix: str, *, spared: Iterable[int], probes: ProbePorts) -> None:
         super().__init__(spared=spared, probes=probes)
@@ -24,9 +22,9 @@ class RunChains(Chains):
         self._prefix = prefix
 
     def of(self, fault: str) -> str:
-        """The run's prefix and the fault's id, or a hash of a long id."""
-        if len(self._prefix) + len(fault) > _MOST_LETTERS:
-            fault = sha256(fault.encode()).hexdigest()[: _MOST_LETTERS - len(self._prefix)]
+        """Return a fault's chain name, hashing the id if it is too long."""
+        if len(self._prefix) + len(fault) > _MAX_NAME_LENGTH:
+            fault = sha256(fault.encode()).hexdigest()[: _MAX_NAME_LENGTH - len(self._prefix)]
         return f"{self._prefix}{fault}"
 
     def among(self, names: Iterable[str]) -> list[str]:

@@ -1,7 +1,7 @@
-"""Claims: which run uses a host. A host takes one run at a time, since ports and CPUs are shared.
+"""Locks a host for one run at a time.
 
-The claim is a file on the host that says what was created there and by whom. From it, another run can see whether the
-owner is still alive, and remove everything if it is not. It is created first and removed last.
+A claim is a file that records its owner and the run's resources, so that another run can clean up if the owner has
+died. It is created first and removed last.
 """
 
 from __future__ import annotations
@@ -34,16 +34,15 @@ _MARK_DIGITS: Final = 6
 class Claim(msgspec.Struct, frozen=True, kw_only=True):
     run: str
     owner: str
-    """As harness.cluster.owner writes it. Only the machine where the run was started can see whether it is still
-    alive."""
+    """The harness process. Only its own machine can tell whether it is alive."""
     by: str
-    """user@machine, for people."""
+    """The owner as user@machine, for messages."""
     since: str
     folder: str
     chains: str
     """The prefix of the run's chains, the same on all hosts."""
     packets: bool = False
-    """Whether it may disturb packets: then it may also have chains in the table raw."""
+    """True if the run may inject packet faults, which add chains to the raw table."""
     keep: bool = False
 
     def text(self) -> str:
@@ -59,16 +58,16 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def new_claim(run: str, base: str, *, packets: bool = False, keep: bool) -> Claim:
-    """A claim for this process."""
+    """Create a claim owned by this process."""
     mine = owner.owner()
-    letters = sha256(f"{run}\0{mine}".encode()).hexdigest()[:_MARK_DIGITS]
+    suffix = sha256(f"{run}\0{mine}".encode()).hexdigest()[:_MARK_DIGITS]
     return Claim(
         run=run,
         owner=mine,
         by=f"{_user()}@{platform.node()}",
         since=f"{datetime.now(UTC):%Y-%m-%d %H:%M:%SZ}",
-        folder=f"{base}/{re.sub(r'[^a-zA-Z0-9_.-]', '-', run)}-{letters}",
-        chains=f"{PREFIX}{letters}-",
+        folder=f"{base}/{re.sub(r'[^a-zA-Z0-9_.-]', '-', run)}-{suffix}",
+        chains=f"{PREFIX}{suffix}-",
         packets=packets,
         keep=keep,
     )
@@ -82,7 +81,7 @@ def _user() -> str:
 
 
 def read_claim(text: str) -> Claim | None:
-    """None if it is not one of ours."""
+    """Parse a claim, or return None if it is malformed."""
     try:
         return msgspec.json.decode(text, type=Claim)
     except msgspec.MsgspecError:
@@ -90,15 +89,15 @@ def read_claim(text: str) -> Claim | None:
 
 
 async def take(control: SshControl, base: str, claim: Claim) -> str | None:
-    """None if the host is ours now, otherwise the text of the existing claim. Raises ControlError."""
-    said = await on(control, "claim", base, claim.text())
-    return None if said is None else str(said)
+    """Try to claim the host. Return None on success, otherwise the existing claim. Raises ControlError."""
+    existing = await on(control, "claim", base, claim.text())
+    return None if existing is None else str(existing)
 
 
 async def held(control: SshControl, base: str) -> str | None:
     """The text of the existing claim, or None. Raises ControlError."""
-    said = await on(control, "held", base)
-    return None if said is None else str(said)
+    existing = await on(control, "held", base)
+    return None if existing is None else str(existing)
 
 
 async def release(control: SshControl, base: str, text: str) -> dict[str, list[str]]:
@@ -107,20 +106,20 @@ async def release(control: SshControl, base: str, text: str) -> dict[str, list[s
     return msgspec.convert(await on(control, "release", base, text), dict[str, list[str]])
 
 
-async def on(control: SshControl, *words: str) -> Any:
-    """The result of harness/cluster/hosts/on_host.py on the host. Raises ControlError if it fails."""
-    command = shlex.join(["python3", "-S", "-E", "-", *words])
-    finished = await control.run(command, input=_SOURCE, timeout_s=_TIMEOUT_S)
-    if finished.exit_code != 0:
-        raise ControlError(f"Could not {_DOING[words[0]]} on {control.name}: {last_words(finished)}")
-    return msgspec.json.decode(finished.stdout)
+async def on(control: SshControl, *arguments: str) -> Any:
+    """Run a command of the remote helper script and return its JSON result. Raises ControlError."""
+    command = shlex.join(["python3", "-S", "-E", "-", *arguments])
+    result = await control.run(command, input=_SOURCE, timeout_s=_TIMEOUT_S)
+    if result.exit_code != 0:
+        raise ControlError(f"Could not {_ACTIONS[arguments[0]]} on {control.name}: {last_words(result)}")
+    return msgspec.json.decode(result.stdout)
 
 
-_DOING: Final = {
-    "claim": "take the host for the run",
+_ACTIONS: Final = {
+    "claim": "claim the host",
     "held": "see which run uses the host",
-    "make": "make the run's folder",
-    "ports": "look at the ports",
+    "make": "create the run directory",
+    "ports": "check the ports",
     "clock": "try libfaketime",
     "release": "remove what the run has created",
 }

@@ -20,7 +20,7 @@ from raftstorm.harness.errors import CannotRun
 
 @dataclass
 class CleanedHosts:
-    """Lines for people: what was removed, what is in use and stayed, and what could not be done."""
+    """Messages about the hosts that were cleaned, are still in use, or could not be cleaned."""
 
     removed: list[str] = field(default_factory=list)
     in_use: list[str] = field(default_factory=list)
@@ -33,13 +33,13 @@ def clean_hosts(inventory: Inventory, *, force: bool = False) -> CleanedHosts:
 
 
 async def _clean(inventory: Inventory, force: bool) -> CleanedHosts:
-    lines, cleaned = Lines(inventory.hosts), CleanedHosts()
+    connections, cleaned = Lines(inventory.hosts), CleanedHosts()
     try:
         await asyncio.gather(
-            *(_clean_host(lines.controls[host.name], host, force, cleaned) for host in inventory.hosts)
+            *(_clean_host(connections.controls[host.name], host, force, cleaned) for host in inventory.hosts)
         )
     finally:
-        await lines.close()
+        await connections.close()
     return cleaned
 
 
@@ -57,8 +57,8 @@ async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cle
         elif not (claim.abandoned or force):
             cleaned.in_use.append(f"{host.name}, by {claim.words}")
         else:
-            went = await release(control, base, text)
-            killed = f", with {len(went['processes'])} processes" if went["processes"] else ""
+            removed = await release(control, base, text)
+            killed = f", with {len(removed['processes'])} processes" if removed["processes"] else ""
             cleaned.removed.append(f"from {host.name} {claim.words}{killed}")
     except CannotRun as error:
         cleaned.troubles.append(str(error))

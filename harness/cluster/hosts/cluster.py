@@ -1,8 +1,6 @@
-"""Nodes on the hosts of an inventory: installed by SFTP into one folder for the run, and removed completely afterwards.
+"""Deploys nodes to SSH hosts: connect, check prerequisites, claim, install, then test connectivity.
 
-    connect (host keys are verified) -> look at what each host has -> claim -> install, try -> look who reaches whom
-
-What a host lacks is reported before anything is created on any of them. Whatever is created is in the claim first.
+Missing prerequisites are reported before any host is changed. Resources are listed in the claim before they exist.
 """
 
 from __future__ import annotations
@@ -44,22 +42,22 @@ from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
 REACH_S: Final = 3.0
-"""How long a host that is up may take to say whether anybody listens on a port."""
+"""The timeout of a connectivity check."""
 _ARCHIVE: Final = "sent.tar"
 _NUMBERS: Final = range(8192, 65536)
-"""The range from which a run draws the number of its packet filter queue: people usually choose low numbers."""
+"""The NFQUEUE numbers that a run may use. Other software usually picks low ones."""
 
 
 @dataclass
-class _Site:
-    """One host of the run. `claim`: the claim under which everything was created there."""
+class _HostState:
+    """A host, its connection and the run's claim on it."""
 
     host: Host
     control: SshControl
     base: str = ""
     claim: Claim | None = None
-    given_out: tuple[int, int] = USUALLY_GIVEN_OUT
-    """The range of ports that its kernel gives to outgoing connections."""
+    ephemeral_ports: tuple[int, int] = USUALLY_GIVEN_OUT
+    """The host's ephemeral port range."""
 
     @property
     def words(self) -> str:
@@ -67,9 +65,7 @@ class _Site:
 
 
 class HostsCluster(Cluster):
-    """A `Cluster`. `needs`: the capabilities that the run's faults use; `demands`: what a host must have -> a command
-    that succeeds if it is there; `say` gets messages for the user. `keep`: it will outlive the run, so the next run
-    must not remove it as a leftover. `clock_rates`: those of nodes whose clocks drift."""
+    """Nodes on SSH hosts. `needs` lists the capabilities that the run's faults use."""
 
     def __init__(
         self,
@@ -78,7 +74,7 @@ class HostsCluster(Cluster):
         *,
         needs: Collection[str] = (),
         demands: Mapping[str, str] | None = None,
-        say: Callable[[str], object] = lambda sentence: None,
+        say: Callable[[str], object] = lambda message: None,
         keep: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
@@ -88,12 +84,12 @@ class HostsCluster(Cluster):
         self._inventory = inventory
         self._needs = frozenset(needs)
         self._packet_filter = bool(self._needs & {"network", "packets"})
-        self._demands = demands or {}
-        self._say = say
+        self._prerequisites = demands or {}
+        self._notify = say
         self._keep = keep
         self._clock_rates = clock_rates or {}
-        self._lines: Lines | None = None
-        self._sites: list[_Site] = []
+        self._connections: Lines | None = None
+        self._sites: list[_HostState] = []
         self._nodes: tuple[Node, ...] = ()
         self._probes = USUAL
 
@@ -127,7 +123,6 @@ class HostsCluster(Cluster):
         return Queueing({node.name: node for node in self._nodes}, chains=self._chains(), number=number)
 
     def _chains(self) -> RunChains:
-        """The same on all hosts."""
         return RunChains(_claim_of(self._sites[0]).chains, spared=self._spared(), probes=self._probes)
 
     def _spared(self) -> list[int]:
@@ -146,7 +141,7 @@ class HostsCluster(Cluster):
 
     def leave(self) -> None:
         """Servers keep running by themselves."""
-        self._say(f"the hosts stay taken until `raftstorm clean --inventory {self._inventory.path}`")
+        self._notify(f"the hosts stay claimed until `raftstorm clean --inventory {self._inventory.path}`")
 
     def shell_command(self, node: Node) -> str:
         [host] = [host for host in self._inventory.hosts if host.name == node.name]
@@ -161,23 +156,23 @@ class HostsCluster(Cluster):
             raise
 
     async def down(self) -> None:
-        """A host that does not answer keeps what is there, and a message says so."""
+        """Clean up every host, and report those that are unreachable."""
         sites, self._sites, self._nodes = self._sites, [], ()
-        told = await asyncio.gather(*(_remove(site) for site in sites))
-        troubles = [trouble for trouble in told if trouble is not None]
-        if troubles:
-            self._say(
-                f"not everything could be removed: {' '.join(troubles)} Once that is fixed, `raftstorm clean "
+        results = await asyncio.gather(*(_remove(site) for site in sites))
+        errors = [error for error in results if error is not None]
+        if errors:
+            self._notify(
+                f"not everything could be removed: {' '.join(errors)} Once that is fixed, `raftstorm clean "
                 f"--inventory {self._inventory.path}` removes the rest."
             )
-        if self._lines is not None:
-            lines, self._lines = self._lines, None
-            await lines.close()
+        if self._connections is not None:
+            connections, self._connections = self._connections, None
+            await connections.close()
 
     async def _up(self) -> None:
-        self._lines = Lines(self._inventory.hosts)
-        self._sites = [_Site(host, self._lines.controls[host.name]) for host in self._inventory.hosts]
-        await all_of([self._examine(site) for site in self._sites])
+        self._connections = Lines(self._inventory.hosts)
+        self._sites = [_HostState(host, self._connections.controls[host.name]) for host in self._inventory.hosts]
+        await all_of([self._preflight(site) for site in self._sites])
         if "packets" in self._needs:
             self._probes = _probe_ports(self._sites, self._ports)
         # Always in the same order, so that if two runs want the same hosts, one of them gets all.
@@ -193,45 +188,45 @@ class HostsCluster(Cluster):
         if "packets" in self._needs:
             await to_the_end(all_of([self._check_queues(site) for site in self._sites]))
 
-    async def _check_queues(self, site: _Site) -> None:
+    async def _check_queues(self, site: _HostState) -> None:
         try:
             await self._queueing().attempt(site.host.name)
-        except Trouble as trouble:
+        except Trouble as error:
             raise CannotRun(
-                f"{site.words} cannot queue packets, which packets faults take ({trouble}): have its kernel load "
+                f"{site.words} cannot queue packets, which packet faults need ({error}): have its kernel load "
                 "xt_NFQUEUE and nfnetlink_queue, or name other kinds of fault with --nemesis."
-            ) from trouble
+            ) from error
 
-    async def _examine(self, site: _Site) -> None:
-        demands = {**self._demands, **(QUEUES_TEST if "packets" in self._needs else {})}
+    async def _preflight(self, site: _HostState) -> None:
+        demands = {**self._prerequisites, **(QUEUES_TEST if "packets" in self._needs else {})}
         facts = await look(site.control, site.host, demands, packet_filter=self._packet_filter)
         check(facts, site.host)
-        site.base, site.given_out = base_of(facts, site.host), facts.ports
+        site.base, site.ephemeral_ports = base_of(facts, site.host), facts.ports
 
-    async def _claim(self, site: _Site) -> None:
-        """Raises CannotRun if another run uses the host. What a dead run left there is removed first."""
+    async def _claim(self, site: _HostState) -> None:
+        """Claim a host, first cleaning up after a dead run. Raises CannotRun if another run is using it."""
         mine = new_claim(self._name, site.base, packets="packets" in self._needs, keep=self._keep)
-        site.claim = mine  # noted before it is taken: a line that breaks on the way leaves it in doubt
-        standing = await claims.take(site.control, site.base, mine)
-        if standing is not None and _crashed(standing):
-            await claims.release(site.control, site.base, standing)
-            self._say(f"removed what a killed run had left on {site.host.name}: {_run_of(standing)}")
-            standing = await claims.take(site.control, site.base, mine)
-        if standing is not None:
+        site.claim = mine  # recorded first, in case the connection breaks after the claim succeeds
+        existing = await claims.take(site.control, site.base, mine)
+        if existing is not None and _crashed(existing):
+            await claims.release(site.control, site.base, existing)
+            self._notify(f"removed what a killed run had left on {site.host.name}: {_run_of(existing)}")
+            existing = await claims.take(site.control, site.base, mine)
+        if existing is not None:
             site.claim = None
             raise CannotRun(
-                f"{site.words} is in use by {_run_of(standing)}: wait for its end, or remove it with `raftstorm clean "
+                f"{site.words} is in use by {_run_of(existing)}: wait for it, or remove it with `raftstorm clean "
                 f"--inventory {self._inventory.path}` (with --force if it still counts as alive)."
             )
         site.control.marks = {MARK: mine.folder}
 
 
-def _probe_ports(sites: Sequence[_Site], declared: DeclaredPorts) -> ProbePorts:
-    """The same for all hosts. Raises CannotRun."""
+def _probe_ports(sites: Sequence[_HostState], declared: DeclaredPorts) -> ProbePorts:
+    """Choose a range of probe ports that is free on all hosts. Raises CannotRun."""
     used = {port for site in sites for port in (site.host.port, site.host.client_port, site.host.peer_port)}
-    ports = free_ports([site.given_out for site in sites], used.union(declared.client, declared.peer))
+    ports = free_ports([site.ephemeral_ports for site in sites], used.union(declared.client, declared.peer))
     if ports is None:
-        ranges = ", ".join(f"{site.host.name} {site.given_out[0]} to {site.given_out[1]}" for site in sites)
+        ranges = ", ".join(f"{site.host.name} {site.ephemeral_ports[0]} to {site.ephemeral_ports[1]}" for site in sites)
         raise CannotRun(
             f"Packet faults need {LEAST} ports outside every host's ephemeral range ({ranges}): "
             "narrow net.ipv4.ip_local_port_range there, or choose other faults with --nemesis."
@@ -239,14 +234,14 @@ def _probe_ports(sites: Sequence[_Site], declared: DeclaredPorts) -> ProbePorts:
     return ports
 
 
-def _layout(site: _Site, clock_rate: float) -> Layout:
+def _layout(site: _HostState, clock_rate: float) -> Layout:
     folder = _folder(site)
     ports = {"client_port": site.host.client_port, "peer_port": site.host.peer_port}
     return under(folder, clock_rate=clock_rate, **ports)
 
 
-async def _remove(site: _Site) -> str | None:
-    """What went wrong."""
+async def _remove(site: _HostState) -> str | None:
+    """Release a host. Return an error message if that fails."""
     if site.claim is None:
         return None
     site.control.marks = {}  # the cleanup itself must not be removed
@@ -257,7 +252,7 @@ async def _remove(site: _Site) -> str | None:
     return None
 
 
-async def _node(site: _Site, clock_rate: float, ports: DeclaredPorts) -> Node:
+async def _node(site: _HostState, clock_rate: float, ports: DeclaredPorts) -> Node:
     host, layout = site.host, ports.assign(_layout(site, clock_rate))
     return Node(
         name=host.name,
@@ -270,7 +265,7 @@ async def _node(site: _Site, clock_rate: float, ports: DeclaredPorts) -> Node:
 
 
 async def _ipv4(host: Host) -> str:
-    """The IP address at which other nodes reach it, since packet filters do not know names."""
+    """Resolve a host's peer address, because firewall rules need an IP address."""
     loop = asyncio.get_running_loop()
     try:
         found = await loop.getaddrinfo(host.peer_address, None, family=socket.AF_INET, type=socket.SOCK_STREAM)
@@ -282,12 +277,12 @@ async def _ipv4(host: Host) -> str:
     return str(found[0][4][0])
 
 
-async def _install(site: _Site, node: Node) -> None:
+async def _install(site: _HostState, node: Node) -> None:
     host, folder, layout = site.host, shlex.quote(_folder(site)), node.layout
     taken = await on(site.control, "ports", *map(str, (layout.client_port, layout.peer_port, *layout.ports.values())))
     if taken:
         raise CannotRun(
-            f"{site.words} already has a program that listens on port {taken[0]}: end it, or give another "
+            f"{site.words} already has a program that listens on port {taken[0]}: stop it, or set another "
             "'client-port' or 'peer-port' in the inventory."
         )
     await on(site.control, "make", _folder(site), host.user)
@@ -295,22 +290,22 @@ async def _install(site: _Site, node: Node) -> None:
     folders = shlex.join(layout.folders)
     unpack = f"mkdir -p {folders} && tar -x -f {_ARCHIVE} && rm {_ARCHIVE} && python3 -m compileall -q code"
     await do(node, "unpack the node", f"cd {folder} && {unpack}")
-    trouble = await on(site.control, "clock", layout.faketime, layout.state)
-    if trouble is not None:
-        raise CannotRun(f"{site.words} cannot run servers under libfaketime: {trouble}.")
+    error = await on(site.control, "clock", layout.faketime, layout.state)
+    if error is not None:
+        raise CannotRun(f"{site.words} cannot run servers under libfaketime: {error}.")
 
 
-def _claim_of(site: _Site) -> Claim:
+def _claim_of(site: _HostState) -> Claim:
     assert site.claim is not None, "a host is claimed before it is used"
     return site.claim
 
 
-def _folder(site: _Site) -> str:
+def _folder(site: _HostState) -> str:
     return _claim_of(site).folder
 
 
-async def _check_reached(site: _Site, node: Node) -> None:
-    """Nothing listens there yet, so a refused connection is the expected answer."""
+async def _check_reached(site: _HostState, node: Node) -> None:
+    """Check that the client port is reachable. Nothing listens yet, so a refusal counts as success."""
     try:
         _, writer = await asyncio.wait_for(asyncio.open_connection(node.host, node.port), REACH_S)
     except ConnectionRefusedError:
@@ -330,8 +325,8 @@ async def _check_reaches(node: Node, nodes: Sequence[Node]) -> None:
     others = {other.name: other for other in nodes if other is not node}
     try:
         outcomes = await probe(node, others, timeout_s=REACH_S)
-    except Trouble as trouble:
-        raise ControlError(f"Could not find out which hosts {node.name} reaches: {trouble}.") from trouble
+    except Trouble as error:
+        raise ControlError(f"Could not find out which hosts {node.name} reaches: {error}.") from error
     for name, outcome in outcomes.items():
         if outcome not in REACHED:
             raise CannotRun(

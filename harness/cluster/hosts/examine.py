@@ -1,5 +1,4 @@
-"""Finds out what a host has before anything is done to it, with one command. One sentence names everything that is
-missing."""
+"""Checks a host's prerequisites with a single command, before anything is changed."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ USUALLY_GIVEN_OUT: Final = (32768, 60999)
 
 @dataclass(frozen=True)
 class Facts:
-    """`lacks`: tools and other requirements that were not found, in words."""
+    """A host's properties. `lacks` describes the missing prerequisites."""
 
     machine: str
     kernel: str
@@ -44,72 +43,71 @@ class Facts:
     home: str
     python: tuple[int, ...]
     ports: tuple[int, int]
-    """The first and the last port that its kernel gives to outgoing connections."""
+    """The host's ephemeral port range."""
     lacks: str
 
 
 async def look(
     control: SshControl, host: Host, demands: Mapping[str, str] | None = None, *, packet_filter: bool = False
 ) -> Facts:
-    """`demands`: further requirements -> a command that succeeds if they are met. Raises CannotRun if commands cannot
-    be run as the right user, ControlError."""
-    wanted = _wanted(demands or {}, packet_filter)
-    finished = await control.run(f"{_FACTS}\n{look_for(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
-    if finished.exit_code != 0:
-        raise CannotRun(f"{_words(host)} does not run commands as {_whom(host)}: {last_words(finished)}")
-    return _facts(finished.stdout, missing(wanted, finished.stdout))
+    """Query a host and run the test command of each prerequisite. Raises CannotRun, ControlError."""
+    wanted = _all_prerequisites(demands or {}, packet_filter)
+    result = await control.run(f"{_FACTS}\n{look_for(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
+    if result.exit_code != 0:
+        raise CannotRun(f"{_describe(host)} does not run commands as {_effective_user(host)}: {last_words(result)}")
+    return _facts(result.stdout, missing(wanted, result.stdout))
 
 
 def check(facts: Facts, host: Host) -> None:
     """Raises CannotRun with everything that is missing."""
-    lacks = _lacks(facts, host)
+    lacks = _problems(facts, host)
     if lacks:
-        raise CannotRun(f"{_words(host)} cannot take a node: {'; '.join(lacks)}.")
+        raise CannotRun(f"{_describe(host)} cannot run a node: {'; '.join(lacks)}.")
 
 
 def base_of(facts: Facts, host: Host) -> str:
-    """The folder below which runs have their own. Raises CannotRun."""
+    """Return the parent of the run directories on a host. Raises CannotRun."""
     base = host.folder or (BASE_OF_ROOT if facts.uid == 0 else f"{facts.home}/{_OTHERS_BASE}")
     if not FOLDER.fullmatch(base):
         raise CannotRun(
-            f"{_words(host)} has the home folder {facts.home!r}, below which libfaketime cannot be named: give a "
+            f"{_describe(host)} has the home folder {facts.home!r}, which is not valid in LD_PRELOAD: set a "
             "'folder' in the inventory."
         )
     return base
 
 
-def _wanted(demands: Mapping[str, str], packet_filter: bool) -> dict[str, str]:
+def _all_prerequisites(demands: Mapping[str, str], packet_filter: bool) -> dict[str, str]:
     tools = [*TOOLS, *(PACKET_FILTER if packet_filter else ())]
     return {tool: f"command -v {tool}" for tool in tools} | dict(demands)
 
 
-def _words(host: Host) -> str:
+def _describe(host: Host) -> str:
     return f"Host {host.name} ({host.address})"
 
 
-def _whom(host: Host) -> str:
+def _effective_user(host: Host) -> str:
     return f"root by sudo of {host.user}" if host.as_root and host.user != "root" else host.user
 
 
-def _facts(printed: str, lacks: str) -> Facts:
-    told = dict(line.split("=", 1) for line in printed.splitlines() if "=" in line)
+def _facts(output: str, lacks: str) -> Facts:
+    values = dict(line.split("=", 1) for line in output.splitlines() if "=" in line)
     return Facts(
-        machine=told.get("machine", "?"),
-        kernel=told.get("kernel", "?"),
-        uid=int(told.get("uid") or -1),
-        home=told.get("home", ""),
-        python=tuple(int(part) for part in told.get("python", "0").split(".")),
-        ports=_range(told.get("ports", "")),
+        machine=values.get("machine", "?"),
+        kernel=values.get("kernel", "?"),
+        uid=int(values.get("uid") or -1),
+        home=values.get("home", ""),
+        python=tuple(int(part) for part in values.get("python", "0").split(".")),
+        ports=_range(values.get("ports", "")),
         lacks=lacks,
     )
 
 
-def _range(printed: str) -> tuple[int, int]:
-    words = printed.split()
+def _range(output: str) -> tuple[int, int]:
+    words = output.split()
     return (int(words[0]), int(words[1])) if len(words) == 2 else USUALLY_GIVEN_OUT
 
 
-def _lacks(facts: Facts, host: Host) -> list[str]:
+def _problems(facts: Facts, host: Host) -> list[str]:
     lacks = []
     if facts.kernel != "Linux":
         lacks.append(f"it runs {facts.kernel}, and faults need Linux")
@@ -119,7 +117,7 @@ def _lacks(facts: Facts, host: Host) -> list[str]:
             "raftstorm on a machine of the same kind"
         )
     if host.as_root and facts.uid != 0:
-        lacks.append(f"{_whom(host)} is not root there (uid {facts.uid})")
+        lacks.append(f"{_effective_user(host)} is not root there (uid {facts.uid})")
     if facts.python < PYTHON:
         found = ".".join(map(str, facts.python)) if facts.python != (0,) else "none"
         lacks.append(f"it needs python3 {'.'.join(map(str, PYTHON))} or newer, and has {found}")

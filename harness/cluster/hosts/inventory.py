@@ -1,14 +1,6 @@
-"""The inventory: a TOML file with the hosts of the nodes, and how to reach them.
+"""Parses the inventory, a TOML file of SSH hosts (docs/reference/backends.md).
 
-    user = "root"                              # what stands before the first host holds for all of them
-    key = "~/.ssh/id_ed25519"
-
-    [[host]]
-    name = "n1"
-    address = "10.0.0.11"
-
-docs/reference/backends.md describes all of it. The keys that it names are read too, so that mistakes are reported in
-one sentence, with their place in the file, before any host is touched.
+Key files are read too, so that every error is reported with its line before any host is contacted.
 """
 
 from __future__ import annotations
@@ -34,13 +26,13 @@ NONE: Final = "none"
 ROOT: Final = "root"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 FOLDER: Final = re.compile(r"/[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*")
-"""The path of libfaketime's library is part of a list that is separated by blanks and colons."""
+"""The allowed directory names. LD_PRELOAD cannot contain spaces or colons."""
 _ADDRESS: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*|\[?[0-9A-Fa-f:.]+\]?")
 
 
 @dataclass(frozen=True)
 class Host:
-    """One host and its keys. `folder` None: the default for its user."""
+    """One inventory entry, with its keys loaded. If `folder` is None, the user's default applies."""
 
     name: str
     address: str
@@ -49,15 +41,15 @@ class Host:
     become: str
     host_keys: tuple[paramiko.PKey, ...]
     client_key: paramiko.PKey | None
-    """None: the keys of an SSH agent."""
+    """The login key, or None to use an SSH agent."""
     key_path: str | None
     peer_address: str
     peer_port: int
     client_port: int
-    """The port on which the server listens there."""
+    """The port on which the server listens for clients."""
     client_host: str
     client_reached_port: int
-    """The port at which it can be reached from here."""
+    """The port at which the harness reaches `client_port`."""
     folder: str | None
 
     @property
@@ -83,7 +75,7 @@ class Inventory:
 
 
 class _Defaults(msgspec.Struct, kw_only=True, frozen=True, rename="kebab"):
-    """Settings that may be before the first host, and in each host."""
+    """Settings that may appear at the top level or in a host's table."""
 
     port: int = SSH_PORT
     user: str = ROOT
@@ -108,7 +100,7 @@ _OF_HOST: Final = tuple(field.encode_name for field in msgspec.structs.fields(_E
 
 
 def read_inventory(path: str) -> Inventory:
-    """Raises BadInput."""
+    """Read and validate an inventory file. Raises BadInput."""
     file = read_toml("The inventory", path)
     shared = {name: value for name, value in file.content.items() if name != "host"}
     try:
@@ -117,14 +109,14 @@ def read_inventory(path: str) -> Inventory:
         raise BadInput(ended(str(error))) from error
     tables = file.tables("host")
     if not tables:
-        raise BadInput(f"{file} names no hosts: it takes a [[host]] table for each, with 'name' and 'address'.")
-    places = file.places("host")
-    hosts = [_host(file, place, shared, table) for place, table in zip(places, tables, strict=True)]
-    _check_distinct(file, places, hosts)
+        raise BadInput(f"{file} names no hosts: add a [[host]] table for each, with 'name' and 'address'.")
+    locations = file.places("host")
+    hosts = [_host(file, location, shared, table) for location, table in zip(locations, tables, strict=True)]
+    _check_distinct(file, locations, hosts)
     return Inventory(path, tuple(hosts))
 
 
-def _host(file: TomlFile, place: str, shared: Mapping[str, Any], table: Mapping[str, Any]) -> Host:
+def _host(file: TomlFile, location: str, shared: Mapping[str, Any], table: Mapping[str, Any]) -> Host:
     try:
         check_names(table, _OF_HOST, "a host")
         if "host-key" in table and "known-hosts" in table:
@@ -133,13 +125,13 @@ def _host(file: TomlFile, place: str, shared: Mapping[str, Any], table: Mapping[
         _check_entry(entry)
         return _resolved(entry, Path(file.path).parent)
     except msgspec.ValidationError as error:
-        raise file.error(place, plainly(error)) from error
+        raise file.error(location, plainly(error)) from error
     except BadInput as error:
-        raise file.error(place, str(error)) from error
+        raise file.error(location, str(error)) from error
 
 
 def _check_entry(entry: _Entry) -> None:
-    """Raises BadInput, whose sentence lacks the place and the full stop."""
+    """Validate an entry. Raises BadInput with a clause, to which the caller adds the location."""
     if not _NAME.fullmatch(entry.name):
         raise BadInput(f"'name' takes letters, digits, '.', '_' and '-', not {entry.name!r}")
     for name, address in (("address", entry.address), ("peer-address", entry.peer_address)):
@@ -201,7 +193,7 @@ def _client_address(entry: _Entry) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
-def _check_distinct(file: TomlFile, places: Sequence[str], hosts: Sequence[Host]) -> None:
+def _check_distinct(file: TomlFile, locations: Sequence[str], hosts: Sequence[Host]) -> None:
     """No two hosts may have the same name, nor the same address, since packet filters distinguish nodes by that."""
     kinds: list[tuple[str, Callable[[Host], Any]]] = [
         ("name", lambda host: host.name),
@@ -210,8 +202,8 @@ def _check_distinct(file: TomlFile, places: Sequence[str], hosts: Sequence[Host]
     ]
     for what, of in kinds:
         seen: dict[Any, str] = {}
-        for place, host in zip(places, hosts, strict=True):
+        for location, host in zip(locations, hosts, strict=True):
             if of(host) in seen:
                 hint = "" if what == "name" else ": give each host one of its own"
-                raise file.error(place, f"it has the same {what} as {seen[of(host)]}, {of(host)}{hint}")
-            seen[of(host)] = place
+                raise file.error(location, f"it has the same {what} as {seen[of(host)]}, {of(host)}{hint}")
+            seen[of(host)] = location

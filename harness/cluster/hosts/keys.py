@@ -1,7 +1,4 @@
-"""The keys that an inventory names: those of the hosts, and those with which we log in.
-
-All error sentences lack their full stop: the reader of the inventory adds the place where the key is named.
-"""
+"""Loads the host keys and login keys of an inventory. Errors are clauses, to which the caller adds the location."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ def below(folder: Path, path: str) -> Path:
 
 
 def pinned_host_key(line: str) -> tuple[paramiko.PKey, ...]:
-    """Raises BadInput."""
+    """Parse a `host-key` value. Raises BadInput."""
     try:
         return (parse_key(line),)
     except ValueError as error:
@@ -33,7 +30,7 @@ def pinned_host_key(line: str) -> tuple[paramiko.PKey, ...]:
 
 
 def known_host_keys(address: str, port: int, known_hosts: str | None, folder: Path) -> tuple[paramiko.PKey, ...]:
-    """Raises BadInput if none is known."""
+    """Look up a host in the known_hosts files. Raises BadInput if it has no key there."""
     path = below(folder, known_hosts or KNOWN_HOSTS)
     if known_hosts is None:
         text = "\n".join(_text(below(folder, usual)) for usual in (KNOWN_HOSTS, *FURTHER))
@@ -60,8 +57,7 @@ def _text(path: Path) -> str:
 
 @cache
 def private_key(path: Path) -> paramiko.PKey:
-    """The key in the file. It is only the public half, which cannot sign, if the file has no more, or has a passphrase
-    and the public half next to it: then an agent has the private half. Raises BadInput."""
+    """Load a login key. For a public or encrypted key, return the public half for an agent. Raises BadInput."""
     try:
         return paramiko.PKey.from_path(path)
     except OSError as error:

@@ -14,14 +14,13 @@ from raftstorm.harness.cluster.hosts.inventory import SUDO, Host
 from raftstorm.harness.control.ssh import Endpoint, SshControl
 from raftstorm.harness.errors import CannotRun
 
-_AS_ITSELF: Final = 'env PATH="$PATH:/usr/sbin:/sbin"'
-"""The tools for packet filters are in folders that only root's PATH has."""
-_BY_SUDO: Final = "sudo -n env"
+_WITHOUT_SUDO: Final = 'env PATH="$PATH:/usr/sbin:/sbin"'
+"""Extends PATH, because iptables is usually only on root's."""
+_WITH_SUDO: Final = "sudo -n env"
 
 
 class Lines:
-    """A control for each host, by name. The caller has to close it. Raises CannotRun if a host needs an agent's keys,
-    and no agent has any."""
+    """One SSH connection per host, which the caller must close. Raises CannotRun if a login key is unavailable."""
 
     def __init__(self, hosts: Iterable[Host]) -> None:
         self._agents: list[paramiko.Agent] = []
@@ -41,7 +40,7 @@ class Lines:
             host_keys=host.host_keys,
             client_keys=self._client_keys(host),
             user=host.user,
-            through=_BY_SUDO if host.become == SUDO else _AS_ITSELF,
+            through=_WITH_SUDO if host.become == SUDO else _WITHOUT_SUDO,
         )
 
     def _client_keys(self, host: Host) -> tuple[paramiko.PKey, ...]:
@@ -65,7 +64,7 @@ class Lines:
     def _agent_keys(self) -> tuple[paramiko.PKey, ...]:
         """Each call opens its own connection to the agent, since several hosts are connected at the same time."""
         try:
-            _look_for_agent()
+            _check_agent()
             agent = paramiko.Agent()
         except (paramiko.SSHException, OSError) as error:
             why = error.strerror if isinstance(error, OSError) else error
@@ -84,9 +83,9 @@ class Lines:
             agent.close()
 
 
-def _look_for_agent() -> None:
+def _check_agent() -> None:
     """Raises OSError if an agent is named but does not answer. paramiko would say that there is none, and leave a
     socket open."""
     if path := os.environ.get("SSH_AUTH_SOCK"):
-        with socket.socket(socket.AF_UNIX) as line:
-            line.connect(path)
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(path)

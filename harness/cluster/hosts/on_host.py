@@ -1,11 +1,11 @@
 """Runs on a host itself. This file is sent there as text and run by the host's own Python, so it needs only the
 standard library. It prints results as JSON, and errors in one line, with exit code 1.
 
-    claim BASE CLAIM       takes the host for one run; prints null, or the claim of whoever has it
-    make FOLDER USER       a folder that this user may write in
-    ports PORT...          prints those that are taken
-    clock LIBRARY FOLDER   prints what is wrong with libfaketime here, null where nothing is
-    release BASE CLAIM     removes all that was made under the claim, and then the claim; prints what there was
+    claim BASE CLAIM       claims the host; prints null, or the existing claim
+    make FOLDER USER       creates a directory owned by the user
+    ports PORT...          prints the ports that are in use
+    clock LIBRARY FOLDER   tests libfaketime; prints an error, or null
+    release BASE CLAIM     removes and prints the claim's resources
 
 A claim is JSON: `folder` is the run's own folder, `chains` the prefix of its chains, and `packets` says whether there
 may also be chains in the table raw. Nothing else is touched: only processes with the folder in their environment, and
@@ -44,7 +44,7 @@ SLACK_S = 5.0
 
 
 def claim(base: str, text: str) -> str | None:
-    """The lock appears with its whole content, so that nobody ever reads half of it."""
+    """Create the claim atomically. Return None on success, otherwise the existing claim."""
     scratch = f"{base}/{LOCK}.{os.getpid()}"
     for _ in range(ATTEMPTS):
         os.makedirs(base, exist_ok=True)
@@ -59,7 +59,7 @@ def claim(base: str, text: str) -> str | None:
             finally:
                 with suppress(FileNotFoundError):
                     os.unlink(scratch)
-    raise OSError(f"{base}/{LOCK} comes and goes")
+    raise OSError(f"{base}/{LOCK} keeps being removed by another process")
 
 
 def holder(base: str) -> str:
@@ -96,7 +96,7 @@ def taken(port: int) -> bool:
 
 
 def clock(library: str, folder: str) -> str | None:
-    """A child process under the library must be off by the offset, but only on the wall clock."""
+    """Test that libfaketime shifts only the wall clock. Return an error message, or None."""
     path = f"{folder}/self-test"
     with open(path, "w") as file:
         file.write(f"{OFFSET_S:+g}\n")
@@ -110,11 +110,11 @@ def clock(library: str, folder: str) -> str | None:
     code = "import time; print(time.time(), time.monotonic())"
     command = [sys.executable, "-S", "-E", "-c", code]
     wall, monotonic = time.time(), time.monotonic()
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=20)
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=20)
     os.unlink(path)
-    if done.returncode != 0 or done.stderr.strip():
-        return (done.stderr.strip().splitlines() or [f"exit code {done.returncode}"])[-1]
-    read = [float(word) for word in done.stdout.split()]
+    if result.returncode != 0 or result.stderr.strip():
+        return (result.stderr.strip().splitlines() or [f"exit code {result.returncode}"])[-1]
+    read = [float(word) for word in result.stdout.split()]
     for name, was, offset_s in (("wall", wall, OFFSET_S), ("monotonic", monotonic, 0.0)):
         off_s = read[name == "monotonic"] - was
         if not offset_s <= off_s <= offset_s + SLACK_S:
@@ -123,29 +123,31 @@ def clock(library: str, folder: str) -> str | None:
 
 
 def release(base: str, text: str) -> dict[str, list[str]]:
-    """The claim is removed last: as long as anything is left, it says what."""
-    said = json.loads(text)
-    prefix = said.get("devices")
-    letters = CHAINS.fullmatch(said["chains"]) and (prefix is None or DEVICES.fullmatch(prefix))
-    if os.path.dirname(said["folder"]) != base or not letters:
-        raise OSError(f"{base}/{LOCK} claims what no run makes: {said['folder']}, {said['chains']}, {prefix}")
+    """Remove a claim's resources. The claim goes last, so that an interrupted cleanup can be repeated."""
+    record = json.loads(text)
+    prefix = record.get("devices")
+    valid_names = CHAINS.fullmatch(record["chains"]) and (prefix is None or DEVICES.fullmatch(prefix))
+    if os.path.dirname(record["folder"]) != base or not valid_names:
+        raise OSError(
+            f"{base}/{LOCK} lists resources that are not raftstorm's: {record['folder']}, {record['chains']}, {prefix}"
+        )
     if held(base) != text:
         return {"processes": [], "chains": [], "devices": [], "folders": []}
-    killed = kill_marked(said["folder"])
-    devices = remove_devices(said["folder"], prefix) if prefix and said.get("packets") else []
-    tables = ("filter", "raw") if said.get("packets") else ("filter",)
-    chains = [chain for table in tables for chain in remove_chains(said["chains"], table)]
-    folders = [said["folder"]] if os.path.isdir(said["folder"]) else []
+    killed = kill_marked(record["folder"])
+    devices = remove_devices(record["folder"], prefix) if prefix and record.get("packets") else []
+    tables = ("filter", "raw") if record.get("packets") else ("filter",)
+    chains = [chain for table in tables for chain in remove_chains(record["chains"], table)]
+    folders = [record["folder"]] if os.path.isdir(record["folder"]) else []
     for folder in folders:
         shutil.rmtree(folder)
     os.unlink(f"{base}/{LOCK}")
-    with suppress(OSError):  # something of somebody else is in it
+    with suppress(OSError):  # it contains other files
         os.rmdir(base)
     return {"processes": killed, "chains": chains, "devices": devices, "folders": folders}
 
 
 def kill_marked(folder: str) -> list[str]:
-    """Repeats until there are none left, since servers may start others meanwhile."""
+    """Kill the run's processes until none is left, since they may be forking."""
     mark, killed = f"{MARK}={folder}".encode(), set()
     deadline = time.monotonic() + GONE_S
     while found := marked(mark):
@@ -158,7 +160,7 @@ def kill_marked(folder: str) -> list[str]:
 
 
 def end(pids: Iterable[int], mark: bytes, deadline: float) -> list[int]:
-    """Kills those that carry the mark, waits for their end, and returns their pids."""
+    """Kill the processes that have the run's tag, wait for them, and return their pids."""
     held = [(pid, hold(pid)) for pid in pids]
     try:
         killed = [(pid, handle) for pid, handle in held if kill(pid, handle, mark)]
@@ -172,9 +174,9 @@ def end(pids: Iterable[int], mark: bytes, deadline: float) -> list[int]:
 
 
 def kill(pid: int, handle: int | None, mark: bytes) -> bool:
-    """Whether there was one with this mark. A process that is held while it is looked at is the same one when it is
-    killed, whatever becomes of its pid. Where the kernel has no such handles (before Linux 5.3), or a sandbox forbids
-    them, it is killed right after it was looked at: in between it would have to end, and its pid to be given out again.
+    """Kill a process if it has the run's tag, and return True if it did.
+
+    The pidfd rules out pid reuse between the check and the signal. Without one (before Linux 5.3) a tiny race remains.
     """
     try:
         if mark not in environment(pid):
@@ -205,8 +207,7 @@ def strike(pid: int, handle: int | None) -> None:
 
 
 def wait_end(pid: int, handle: int | None, deadline: float) -> None:
-    """Waits for the end of all its threads: one that waits for the disk ends later than the process, and can still
-    create its file until then."""
+    """Wait for all threads to exit. One that is blocked on disk I/O can still create a file."""
     if handle is not None:
         poll = select.poll()
         poll.register(handle, select.POLLIN)
@@ -217,7 +218,7 @@ def wait_end(pid: int, handle: int | None, deadline: float) -> None:
 
 
 def has_threads(pid: int) -> bool:
-    """Whether any of its threads runs or waits."""
+    """Return True if any thread of the process is still alive."""
     try:
         with open(f"/proc/{pid}/stat") as file:
             state = file.read().rpartition(")")[2].split()[0]
@@ -234,13 +235,13 @@ def forget_clock(pid: int) -> None:
 
 
 def marked(mark: bytes) -> list[int]:
-    """The processes that carry the mark, except this one."""
+    """Return the other processes that have the run's tag in their environment."""
     pids = (int(name) for name in os.listdir("/proc") if name.isdecimal())
     return [pid for pid in pids if pid != os.getpid() and mark in environment(pid)]
 
 
 def environment(pid: int) -> list[bytes]:
-    """Empty for a process that has ended or belongs to another user."""
+    """Return a process's environment, or nothing if it has exited or belongs to another user."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             return file.read().split(b"\0")
@@ -249,16 +250,16 @@ def environment(pid: int) -> list[bytes]:
 
 
 def remove_devices(folder: str, prefix: str) -> list[str]:
-    """Removes them, and returns the peers to which packets were disturbed."""
+    """Remove the network devices left by version 0.1.0, and return the affected peers."""
     program = f"{folder}/{SHAPER}"
     if not any(name.startswith(prefix) for name in os.listdir(INTERFACES)):
         return []
-    given = json.dumps({"prefix": prefix, "folder": os.path.dirname(program), "ways": {}})
-    command = [sys.executable, "-S", "-E", program, "shape", given]
-    done = subprocess.run(command, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise OSError(f"devices that hinder packets: {(done.stderr.strip().splitlines() or ['no reason given'])[-1]}")
-    return sorted(json.loads(done.stdout)["counts"])
+    request = json.dumps({"prefix": prefix, "folder": os.path.dirname(program), "ways": {}})
+    command = [sys.executable, "-S", "-E", program, "shape", request]
+    result = subprocess.run(command, capture_output=True, text=True)
+    if result.returncode != 0:
+        raise OSError(f"devices that hinder packets: {(result.stderr.strip().splitlines() or ['no reason given'])[-1]}")
+    return sorted(json.loads(result.stdout)["counts"])
 
 
 def remove_chains(prefix: str, table: str) -> list[str]:
@@ -277,10 +278,10 @@ def remove_chains(prefix: str, table: str) -> list[str]:
 
 
 def iptables(*words: str) -> str:
-    done = subprocess.run(["iptables", "-w", "5", *words], capture_output=True, text=True)
-    if done.returncode != 0:
-        raise OSError(f"iptables {' '.join(words)}: {done.stderr.strip()}")
-    return done.stdout
+    result = subprocess.run(["iptables", "-w", "5", *words], capture_output=True, text=True)
+    if result.returncode != 0:
+        raise OSError(f"iptables {' '.join(words)}: {result.stderr.strip()}")
+    return result.stdout
 
 
 COMMANDS: dict[str, Callable[..., object]] = {

@@ -38,17 +38,15 @@ from raftstorm.harness.shell.server import PID_FILE
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
-_OURS: Final = ("python3-msgpack",)
-"""What raftstorm itself cannot be installed without: to look for it takes a fifth of a second."""
+_ALWAYS_PRESENT: Final = ("python3-msgpack",)
+"""Prerequisites that raftstorm itself depends on. Skipping their check saves 0.2 s."""
 _PROBES: Final = "127.83.0"
 _MEASURES: Final = "127.83.1"
-"""Loopback has sixteen million addresses; servers dial from the first."""
+"""The source addresses of link measurements. Servers connect from 127.0.0.1, so the relay can tell them apart."""
 
 
 class LocalCluster(Cluster):
-    """A `Cluster`. `demands`: what the system wants to find here -> a command that succeeds where it is. `keep`: it is
-    to outlive the run, so the next run does not take it for a leftover. `frail_disks`: the nodes' data are on disks
-    that can lose power and fail (frail.py). `clock_rates`: of nodes whose clocks drift."""
+    """Nodes as local processes. `keep` protects them from the next run's cleanup."""
 
     def __init__(
         self,
@@ -64,9 +62,9 @@ class LocalCluster(Cluster):
         self._declared = ports
         self._name = name
         self._node_names = tuple(node_names)
-        self._demands = demands or {}
+        self._prerequisites = demands or {}
         self._keep = keep
-        self._frail_disks = frail_disks
+        self._faulty_disks = frail_disks
         self._clock_rates = clock_rates or {}
         self._probe_addresses, self._measuring_addresses = (
             {name: f"{net}.{number}" for number, name in enumerate(node_names, start=1)} for net in (_PROBES, _MEASURES)
@@ -87,28 +85,28 @@ class LocalCluster(Cluster):
     def able(self, world: World, system: System) -> Capabilities:
         assert self._relay is not None, "the cluster has not been brought up"
         self._relay.order(Patience(traits(system).gives_up_s or LINUX_GIVES_UP_S))
-        reached = capabilities(world, self._nodes, system, frail_disks=self._frail_disks)
+        common = capabilities(world, self._nodes, system, frail_disks=self._faulty_disks)
         layouts = [node.layout for node in self._nodes]
         known = {port for layout in layouts for port in (layout.client_port, layout.peer_port, *layout.ports.values())}
         detector = RelayBypassDetector(str(self._folder), known)
         return Capabilities(
             network=ShellNetwork(world, self._nodes, RelayBarrier(self._relay, self._probe_addresses), detector),
-            processes=reached.processes,
-            clocks=reached.clocks,
-            membership=reached.membership,
-            replacements=reached.replacements,
-            shell=reached.shell,
-            power=reached.power,
-            disks=reached.disks or LocalDisks(world, self._nodes, system),
+            processes=common.processes,
+            clocks=common.clocks,
+            membership=common.membership,
+            replacements=common.replacements,
+            shell=common.shell,
+            power=common.power,
+            disks=common.disks or LocalDisks(world, self._nodes, system),
             resets=LocalResets(world, self._relay),
             packets=LocalPackets(world, self._nodes, self._relay, self._measuring_addresses),
         )
 
     async def up(self) -> None:
         check_processes()
-        wanted = [what for what in self._demands if what not in _OURS]
+        wanted = [name for name in self._prerequisites if name not in _ALWAYS_PRESENT]
         if wanted:
-            await check_demands({what: self._demands[what] for what in wanted})
+            await check_demands({name: self._prerequisites[name] for name in wanted})
         try:
             await self._up()
         except BaseException:
@@ -116,7 +114,6 @@ class LocalCluster(Cluster):
             raise
 
     async def down(self) -> None:
-        """What still runs for the run is found by its mark."""
         self._ports.close()
         self._nodes = ()
         relay, self._relay = self._relay, None
@@ -127,22 +124,21 @@ class LocalCluster(Cluster):
             await asyncio.to_thread(folders.remove, folder)
 
     def leave(self) -> None:
-        """What is to be done where the cluster stays up."""
         self._ports.close()
         if self._relay is not None:
             self._relay.let_go()
 
     def shell_command(self, node: Node) -> str:
         command = f"cd {shlex.quote(str(Path(node.layout.data).parent))} && $SHELL"
-        way_in = node.control.through if isinstance(node.control, LocalControl) else ()
-        return shlex.join([*way_in, "sh", "-c", command]) if way_in else command
+        prefix = node.control.through if isinstance(node.control, LocalControl) else ()
+        return shlex.join([*prefix, "sh", "-c", command]) if prefix else command
 
     async def _up(self) -> None:
         self._folder = folder = folders.claim(self._name, keep=self._keep)
         source = shipped_source()
         layouts = {name: self._layout(folder, name, source) for name in self._node_names}
-        seats = {name: self._seat(name, layout) for name, layout in layouts.items()}
-        begin = Begin(str(folder), seats, stay=self._keep)
+        configs = {name: self._relay_config(name, layout) for name, layout in layouts.items()}
+        begin = Begin(str(folder), configs, stay=self._keep)
         starting = asyncio.ensure_future(start_relay(begin, {**os.environ, RUN: str(folder)}))
         try:
             await asyncio.to_thread(_make_folders, list(layouts.values()), source)
@@ -176,12 +172,12 @@ class LocalCluster(Cluster):
 
     async def _control(self, folder: Path, name: str, layout: Layout) -> LocalControl:
         marks = {RUN: str(folder), NODE: name}
-        if not self._frail_disks:
+        if not self._faulty_disks:
             return LocalControl(name, marks)
-        around = {**marks, **frail.environment(layout)}
-        return LocalControl(name, around, await frail.put_in(LocalControl(name, around), layout))
+        environment = {**marks, **frail.environment(layout)}
+        return LocalControl(name, environment, await frail.put_in(LocalControl(name, environment), layout))
 
-    def _seat(self, name: str, layout: Layout) -> Seat:
+    def _relay_config(self, name: str, layout: Layout) -> Seat:
         return Seat(
             peer_ports=self._declared.peer_listeners(layout),
             pid_file=f"{layout.state}/{PID_FILE}",
@@ -204,23 +200,22 @@ class LocalCluster(Cluster):
 
 
 def check_processes() -> None:
-    """Raises CannotRun where processes cannot be told and hit as faults need it."""
+    """Raise CannotRun if this platform cannot run the local backend."""
     if platform.system() != "Linux" or not Path("/proc/self/environ").exists():
-        raise CannotRun("Nodes as local processes need Linux, with /proc: give --cluster docker.")
+        raise CannotRun("The local backend needs Linux with /proc: use --cluster docker.")
     faketime_path()
 
 
 async def check_demands(demands: Mapping[str, str]) -> None:
-    """Raises CannotRun with what the system needs and this machine lacks."""
+    """Raise CannotRun if this machine lacks one of the system's prerequisites."""
     nodes_python = f'python3() {{ {shlex.quote(sys.executable)} "$@"; }}'
-    finished = await LocalControl("here", {}).run(f"{nodes_python}\n{look_for(demands)}")
-    if lacks := missing(demands, finished.stdout):
-        raise CannotRun(f"This machine cannot take a node: {lacks}.")
+    result = await LocalControl("here", {}).run(f"{nodes_python}\n{look_for(demands)}")
+    if lacks := missing(demands, result.stdout):
+        raise CannotRun(f"This machine cannot run a node: {lacks}.")
 
 
 def _make_folders(layouts: Sequence[Layout], source: Path) -> None:
-    """The node's code is not copied but linked to, and compiled once: five servers that start at the same time would
-    each do it for themselves."""
+    """Create the node directories. The sources are linked and compiled once, instead of by every server."""
     compileall.compile_dir(source, quiet=2)
     for layout in layouts:
         for folder in layout.folders:

@@ -1,8 +1,4 @@
-"""Disks of local nodes: files in their folders of data that hold something else than was written, or end too soon.
-
-There is nothing between a server and the machine's own disk here, so disks that are slow, full or fail are not offered.
-Damage is done while the server is down: it must not believe what it finds. What was there is kept, and put back.
-"""
+"""Corrupts the data files of local nodes that have no FUSE disk. The original bytes are restored on healing."""
 
 from __future__ import annotations
 
@@ -26,7 +22,7 @@ _CANNOT: Final = "local nodes write to this machine's own disk, which cannot be 
 
 @dataclass(frozen=True)
 class FileDamage:
-    """`lost`: what was there, from byte `at` on, before `now` took its place (nothing: the file ends there)."""
+    """A change at offset `at`, where `now` replaced `lost`. An empty `now` means truncation."""
 
     path: Path
     at: int
@@ -39,7 +35,7 @@ class FileDamage:
         return {"file": self.path.name, "size_bytes": self.at, "lost_bytes": len(self.lost)}
 
     def put(self, data: bytes) -> None:
-        """From `at` to the end, or in the place of one byte."""
+        """Write at the damaged offset, replacing one byte or the truncated tail."""
         with self.path.open("r+b") as file:
             file.seek(self.at)
             file.write(data)
@@ -49,37 +45,36 @@ class FileDamage:
 
 
 def durable_files(folder: Path) -> list[Durable]:
-    """When what was synced nobody knows here: where there is one file alone, its first half is taken for older than the
-    rest."""
+    """List the data files. Sync points are unknown, so the first half of a lone file counts as settled."""
     sizes = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*") if path.is_file()}
     return [Durable(path, size, size // 2 if len(sizes) == 1 else 0) for path, size in sizes.items()]
 
 
 def damage(folder: Path, wound: Wound) -> FileDamage:
-    """What it did."""
+    """Corrupt a file and return the record needed to undo it."""
     path = folder / wound.path
     lost = path.read_bytes()[wound.byte :]
     if wound.bit is None:
-        done = FileDamage(path, wound.byte, lost, b"")
+        change = FileDamage(path, wound.byte, lost, b"")
     else:
-        done = FileDamage(path, wound.byte, lost[:1], bytes([lost[0] ^ 1 << wound.bit]))
-    done.put(done.now)
-    return done
+        change = FileDamage(path, wound.byte, lost[:1], bytes([lost[0] ^ 1 << wound.bit]))
+    change.put(change.now)
+    return change
 
 
-def repair(done: FileDamage) -> bool:
-    """Whether it could be: a file that has been removed, or written to since, is left alone."""
-    if not done.path.exists():
+def repair(change: FileDamage) -> bool:
+    """Undo the damage and return True, unless the file has since been changed or removed."""
+    if not change.path.exists():
         return False
-    content = done.path.read_bytes()
-    untouched = content[done.at : done.at + 1] == done.now if done.now else len(content) == done.at
+    content = change.path.read_bytes()
+    untouched = content[change.at : change.at + 1] == change.now if change.now else len(content) == change.at
     if untouched:
-        done.put(done.lost)
+        change.put(change.lost)
     return untouched
 
 
 class LocalDisks(HarmedDisks):
-    """`Disks`, as far as it goes."""
+    """The subset of `Disks` that works on a plain directory."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         super().__init__(world, nodes, system)
@@ -92,19 +87,19 @@ class LocalDisks(HarmedDisks):
         return evidence({}, [_CANNOT])
 
     async def verify_healed(self) -> Evidence:
-        damaged = {name: [done.path.name for done in damages] for name, damages in self._damages.items()}
+        damaged = {name: [change.path.name for change in damages] for name, damages in self._damages.items()}
         return evidence(damaged, [f"{name}: {', '.join(paths)} is damaged" for name, paths in damaged.items()])
 
     async def _durable(self, node: Node) -> Sequence[Durable]:
         return await asyncio.to_thread(durable_files, Path(node.layout.data))
 
-    async def _wound(self, node: Node, wound: Wound) -> Details:
-        done = await asyncio.to_thread(damage, Path(node.layout.data), wound)
-        self._damages.setdefault(node.name, []).append(done)
-        return done.words()
+    async def _apply_damage(self, node: Node, wound: Wound) -> Details:
+        change = await asyncio.to_thread(damage, Path(node.layout.data), wound)
+        self._damages.setdefault(node.name, []).append(change)
+        return change.words()
 
-    async def _mend(self, node: Node) -> Details:
-        """The last damage first, as each stands on those before it."""
+    async def _repair(self, node: Node) -> Details:
+        """Undo the damage in reverse order, since changes may overlap."""
         damages, repaired = self._damages.get(node.name, []), []
         while damages:
             try:

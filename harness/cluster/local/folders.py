@@ -1,7 +1,4 @@
-"""The folders of runs on this machine: one for each, below one of this user's in the folder for temporary files.
-
-Whose a folder is stands in it, in the words of harness.cluster.owner, from the moment that it is there under its name.
-"""
+"""Creates, finds and removes the temporary directories of local runs. Each records the process that owns it."""
 
 from __future__ import annotations
 
@@ -23,12 +20,11 @@ _OWNER: Final = "owner"
 _KEPT: Final = "kept"
 _NEW: Final = ".new-"
 _ON_DISK: Final = Path("/var/tmp")
-"""The place for temporary files that outlive a restart of the machine."""
+"""A temporary directory that is normally not a tmpfs."""
 
 
 def base() -> Path:
-    """The folder of all runs of this user: on a disk, unless TMPDIR says otherwise. In memory a sync takes no time, and
-    what goes wrong only during one hardly ever does."""
+    """Return the parent of this user's run directories. A tmpfs is avoided, because instant syncs hide bugs."""
     usual = where()
     if "TMPDIR" in os.environ or not in_memory(usual.parent):
         return usual
@@ -36,17 +32,17 @@ def base() -> Path:
 
 
 def in_memory(folder: Path) -> bool:
-    """Whether it is on a tmpfs, by the number of its device."""
+    """Return True if the directory is on a tmpfs."""
     device = folder.stat().st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
     with suppress(OSError):
         mounts = (line.split(" - ") for line in Path("/proc/self/mountinfo").read_text("utf-8").splitlines())
-        return any(place.split()[2] == number and kind.startswith("tmpfs ") for place, kind in mounts)
+        return any(mount.split()[2] == number and kind.startswith("tmpfs ") for mount, kind in mounts)
     return False
 
 
 def claim(name: str, *, keep: bool) -> Path:
-    """A new folder for the run. `keep`: it is to outlive the run. Raises CannotRun."""
+    """Create the run's directory atomically. Raises CannotRun if the name is taken."""
     folder = own_folder(base()) / re.sub(r"[^a-zA-Z0-9_.-]", "-", name)
     try:
         new = Path(tempfile.mkdtemp(prefix=_NEW, dir=base()))
@@ -54,7 +50,7 @@ def claim(name: str, *, keep: bool) -> Path:
         if keep:
             (new / _KEPT).touch()
     except OSError as error:
-        raise CannotRun(f"No folder can be made below {base()}: {error.strerror}.") from error
+        raise CannotRun(f"Cannot create a directory in {base()}: {error.strerror}.") from error
     try:
         new.rename(folder)  # onto a folder that is not empty this fails
     except OSError as error:
@@ -67,7 +63,7 @@ def claim(name: str, *, keep: bool) -> Path:
 
 
 def remove(folder: Path) -> list[int]:
-    """Ends all that runs for this run, and removes its folder. The pids. Raises CannotRun."""
+    """Kill a run's processes, delete its directory, and return the pids. Raises CannotRun."""
     try:
         killed = kill_all(str(folder))
         if folder.exists():
@@ -78,7 +74,7 @@ def remove(folder: Path) -> list[int]:
 
 
 def remove_all(chosen: Iterable[Path]) -> list[str]:
-    """Their names. Raises CannotRun."""
+    """Remove several runs and return their names. Raises CannotRun."""
     names = []
     for folder in chosen:
         remove(folder)
@@ -87,12 +83,12 @@ def remove_all(chosen: Iterable[Path]) -> list[str]:
 
 
 def crashed() -> list[Path]:
-    """Folders whose harness died without a word."""
+    """Return the run directories whose harness has died, except those left by --keep."""
     return [folder for folder in abandoned() if not (folder / _KEPT).exists()]
 
 
 def abandoned() -> list[Path]:
-    """Those whose harness is gone, those that were to outlive it included."""
+    """Return the run directories whose harness has exited, including those left by --keep."""
     return [folder for folder in _folders() if not _in_use(folder)]
 
 
@@ -103,7 +99,7 @@ def in_use() -> list[Path]:
 def _in_use(folder: Path) -> bool:
     with suppress(OSError):
         return alive((folder / _OWNER).read_text("utf-8"))
-    # One that has no owner yet is being made just now, or is none of ours.
+    # A directory without an owner is still being created, or is not ours.
     return True
 
 

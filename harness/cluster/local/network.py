@@ -1,4 +1,4 @@
-"""What keeps nodes of one machine apart: the relay, whose paths hold what comes while they are cut."""
+"""Partitions local nodes through the relay, and detects traffic that avoids it."""
 
 from __future__ import annotations
 
@@ -15,13 +15,12 @@ from raftstorm.harness.shell.bypass import direct_connections
 
 
 class RelayBarrier:
-    """A `Barrier` (harness.shell.barrier)."""
+    """Cuts links by making the relay hold their traffic."""
 
     counted = "held_up"
-    """Dials and bytes together: a dial counts as one."""
+    """The evidence key for the sum of held bytes and connection attempts."""
 
     def __init__(self, relay: RelayLine, probe_addresses: Mapping[str, str]) -> None:
-        """`probe_addresses`: by node."""
         self._relay = relay
         self._probe_addresses = probe_addresses
 

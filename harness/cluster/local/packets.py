@@ -1,10 +1,7 @@
-"""Slow, unsteady, narrow and clogged links, by the relay. What it carries are streams of bytes, of which nothing can be
-lost, doubled, corrupted or overtaken: that is not offered.
+"""Delay, jitter, bandwidth and clog faults on the relay. A byte stream cannot lose, duplicate or reorder packets.
 
-A hindrance is believed by what its links do: a process of the source's sends some bytes on each, which take the way of
-everything that the node sends, and the answer comes as late as it has to, or from a clogged link not at all. It is
-lifted when the relay has nothing of the fault's any more and answers are quick. A link that something else hinders or
-cuts cannot show that; there, the hindrance being gone is all that can be known.
+A fault is verified by timing test data from the source node. Healing is verified the same way, except on links that
+another fault still affects.
 """
 
 from __future__ import annotations
@@ -25,13 +22,13 @@ from raftstorm.harness.world.gather import gather
 
 CANNOT: Final = ("loss", "duplicate", "corrupt", "slow")
 SILENT_S: Final = 0.3
-"""A clogged link is looked at for so long."""
+"""How long a clogged link must stay silent."""
 QUICK_S: Final = 0.25
-"""A free link answers within this, on a machine that is busy."""
+"""The maximum round trip on a healthy link, allowing for a busy machine."""
 SHOW_S: Final = 3.0
-"""Beside what it has to take: for an answer to come."""
+"""The response timeout, on top of the injected delay."""
 NARROW_S: Final = 0.2
-"""For so long what is sent keeps a narrow link busy."""
+"""How long the test data should occupy a bandwidth-limited link."""
 PROOFS: Final = 3
 
 
@@ -39,90 +36,89 @@ class LocalPackets:
     def __init__(
         self, world: World, nodes: Sequence[Node], relay: RelayLine, measuring_addresses: Mapping[str, str]
     ) -> None:
-        """`measuring_addresses`: by node, where what it sends to measure links comes from."""
         self._world = world
         self._nodes = by_name(nodes)
         self._relay = relay
         self._addresses = measuring_addresses
 
     async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
-        cannot = [name for name in CANNOT if getattr(hindrance, name)]
-        if cannot:
-            return evidence({}, [f"local links carry streams of bytes: they have no {' and '.join(cannot)}"])
+        unsupported = [name for name in CANNOT if getattr(hindrance, name)]
+        if unsupported:
+            return evidence({}, [f"local links carry streams of bytes: they have no {' and '.join(unsupported)}"])
         await self._relay.tell(Slow(fault, sorted(links), hindrance))
-        return await self._shown(links)
+        return await self._verify(links)
 
     async def holds(self, fault: str) -> Evidence:
         states = [state for state in await self._states() if fault in state.hindrances]
-        return evidence({}, [] if states else [f"the relay has nothing of {fault} any more"])
+        return evidence({}, [] if states else [f"the relay no longer applies {fault}"])
 
     async def calm(self, fault: str) -> Evidence:
         links = [link_of(state) for state in await self._states() if fault in state.hindrances]
         await self._relay.tell(Calm(fault))
-        return await self._shown(links)
+        return await self._verify(links)
 
     async def verify_healed(self) -> Evidence:
         left = {fault for state in await self._states() for fault in state.hindrances}
-        return evidence({}, [f"the relay still hinders links because of {fault}" for fault in sorted(left)])
+        return evidence({}, [f"the relay still impairs links because of {fault}" for fault in sorted(left)])
 
     async def _states(self) -> list[PathState]:
         return await self._relay.tell(Look())
 
-    async def _shown(self, links: Iterable[Link]) -> Evidence:
-        """Whether links do all that the faults on them ask for, and nothing where there is none."""
+    async def _verify(self, links: Iterable[Link]) -> Evidence:
+        """Verify that each link shows exactly the impairments of its active faults."""
         try:
-            shown = await self._measured(links)
+            shown = await self._verify_once(links)
             for _ in range(PROOFS - 1):
                 if shown.effective:
                     break
-                shown = await self._measured(links)
-        except Trouble as trouble:
-            return evidence({}, [str(trouble)])
+                shown = await self._verify_once(links)
+        except Trouble as error:
+            return evidence({}, [str(error)])
         return shown
 
-    async def _measured(self, links: Iterable[Link]) -> Evidence:
+    async def _verify_once(self, links: Iterable[Link]) -> Evidence:
         states = {link_of(state): state for state in await self._states()}
         wanted = {link: together(states[link].hindrances.values()) for link in sorted(links)}
         back = {link: states[Link(link.target, link.source)] for link in wanted}
         apart = {link for link in wanted if states[link].cuts or back[link].cuts}
-        seen = await self._ask({link: hindrance for link, hindrance in wanted.items() if link not in apart})
+        seen = await self._round_trips({link: impairment for link, impairment in wanted.items() if link not in apart})
         shown: dict[Link, Any] = {link: "cut" if link in apart else seen[link] for link in wanted}
-        troubles = [_trouble(link, wanted[link], seen[link], bool(back[link].hindrances)) for link in seen]
-        return evidence({"seconds": by_link(shown)}, [trouble for trouble in troubles if trouble])
+        errors = [_mismatch(link, wanted[link], seen[link], bool(back[link].hindrances)) for link in seen]
+        return evidence({"seconds": by_link(shown)}, [error for error in errors if error])
 
-    async def _ask(self, wanted: Mapping[Link, Hindrance]) -> dict[Link, float | None]:
-        """Seconds until an answer came, on each link. None: none came."""
-        asked: dict[str, dict[str, tuple[Node, int]]] = {}
-        for link, hindrance in wanted.items():
-            size = 1 + int(hindrance.bytes_per_s * NARROW_S)
-            asked.setdefault(link.source, {})[link.target] = (self._nodes[link.target], size)
-        timeout_s = max((_patience_s(hindrance) for hindrance in wanted.values()), default=0.0)
+    async def _round_trips(self, wanted: Mapping[Link, Hindrance]) -> dict[Link, float | None]:
+        """Return each link's round-trip time, or None if there was no response."""
+        by_source: dict[str, dict[str, tuple[Node, int]]] = {}
+        for link, impairment in wanted.items():
+            size = 1 + int(impairment.bytes_per_s * NARROW_S)
+            by_source.setdefault(link.source, {})[link.target] = (self._nodes[link.target], size)
+        timeout_s = max((_timeout_s(impairment) for impairment in wanted.values()), default=0.0)
         measuring = {
             name: measure(self._nodes[name], self._addresses[name], targets, timeout_s=timeout_s)
-            for name, targets in asked.items()
+            for name, targets in by_source.items()
         }
         seen = await gather(self._world, measuring, name="measure")
         return {link: seen[link.source][link.target] for link in wanted}
 
 
-def _trouble(link: Link, wanted: Hindrance, seconds: float | None, hindered_back: bool) -> str:
-    """What does not fit, in words."""
-    there = f"what {link.source} sends to {link.target}"
+def _mismatch(link: Link, wanted: Hindrance, seconds: float | None, reverse_impaired: bool) -> str:
+    """Describe how a measurement contradicts the expected impairment, or return an empty string."""
+    traffic = f"traffic from {link.source} to {link.target}"
     if wanted.clogged:
-        return "" if seconds is None else f"{there} arrives after {seconds:.3f} s"
+        return "" if seconds is None else f"{traffic} arrives after {seconds:.3f} s"
     if wanted == FREE:
-        slow = (seconds is None or seconds > QUICK_S) and not hindered_back
-        return f"{there} is still late: {seconds} s" if slow else ""
+        slow = (seconds is None or seconds > QUICK_S) and not reverse_impaired
+        return f"{traffic} is still delayed: {seconds} s" if slow else ""
     if seconds is None:
-        return "" if hindered_back else f"{there} does not arrive"
-    return f"{there} is not late: {seconds:.3f} s" if seconds < _least_s(wanted) else ""
+        return "" if reverse_impaired else f"{traffic} does not arrive"
+    return f"{traffic} is not delayed: {seconds:.3f} s" if seconds < _min_delay_s(wanted) else ""
 
 
-def _least_s(wanted: Hindrance) -> float:
+def _min_delay_s(wanted: Hindrance) -> float:
     return max(0.0, wanted.delay_s - wanted.jitter_s) + (NARROW_S if wanted.bytes_per_s else 0.0)
 
 
-def _patience_s(wanted: Hindrance) -> float:
+def _timeout_s(wanted: Hindrance) -> float:
     return SILENT_S if wanted.clogged else SHOW_S + wanted.delay_s + wanted.jitter_s
 
 

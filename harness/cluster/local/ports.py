@@ -1,8 +1,7 @@
-"""Ports on 127.0.0.1 for servers that are killed and started again: each must find its port free every time.
+"""Reserves loopback ports so that they are still free when a killed server restarts.
 
-They are taken from below those that the kernel gives to outgoing connections, and stay bound by this process, which
-does not listen: so nobody gets one by chance, and a second run picks others. A server can bind them all the same, as
-long as it reuses addresses, which all do that want to be started again soon.
+The ports lie below the ephemeral range, and the harness keeps them bound without listening. A server can still bind
+them with SO_REUSEADDR.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ _TRIES: Final = 1_000
 
 
 class Ports:
-    """Those of one run."""
+    """The ports reserved by one run."""
 
     def __init__(self) -> None:
         self._bound: list[socket.socket] = []
 
     def take(self) -> int:
-        """One that nobody has. Raises CannotRun."""
+        """Reserve a free port. Raises CannotRun."""
         random = SystemRandom()
         end = _first_ephemeral()
         for _ in range(_TRIES):
@@ -55,8 +54,8 @@ def _bind(port: int) -> socket.socket | None:
         bound.close()
         if error.errno in (errno.EADDRINUSE, errno.EACCES):
             return None
-        raise CannotRun(f"No port can be had on {HOST}: {error.strerror}.") from error
-    # Only now: others that are to have this port must reuse it too, and a second run that tries it does not.
+        raise CannotRun(f"Cannot bind a port on {HOST}: {error.strerror}.") from error
+    # Set only after binding, so that the server can share the port but another run cannot.
     bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     return bound
 

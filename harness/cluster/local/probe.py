@@ -1,10 +1,7 @@
-"""Probes through the relay: can this node's processes reach those nodes? Asked over TCP by a process of the node's own,
-of all peers at once.
+"""Measures reachability and latency between local nodes through the relay.
 
-A probe comes from an address that belongs to its node and is used for nothing else. The relay takes it as it takes any
-connection of the node's, on the same path. What it says in the end is what its own dial to the peer's server came to,
-sent on the path back; so a peer that is stopped can be probed as well, and one that is killed: "refused" proves that
-the way is free. Only silence means that it is not.
+The relay recognises probes by their source address, and replies with the outcome of its own connection to the target. A
+refusal therefore proves that the link is open; only silence means that it is cut.
 """
 
 from __future__ import annotations
@@ -33,7 +30,7 @@ for word in sys.argv[3:]:
     dialing[dial.fileno()] = name, dial
 while dialing:
     left = deadline - time.monotonic()
-    answers = poll.poll(max(0, left) * 1000)  # also when it is late: what came while we got no processor did come
+    answers = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
     if left <= 0 and not answers:
         break
     for number, _ in answers:
@@ -49,11 +46,10 @@ for name, _ in dialing.values():
 
 
 async def probe(source: Node, address: str, targets: Mapping[str, Node], *, timeout_s: float) -> dict[str, str]:
-    """By target: "open", "refused", "silent" or the error's name. `address`: of the source's probes. Raises Trouble,
-    ControlError."""
+    """Probe from `address`. Return "open", "refused", "silent" or an errno name for each target."""
     words = [f"{name},{node.peer_address.replace(':', ',')}" for name, node in targets.items()]
-    printed = await run(source, script(source, _SCRIPT, str(timeout_s), address, *words))
-    return {name: outcome for name, _, outcome in (line.partition(" ") for line in printed.splitlines())}
+    output = await run(source, script(source, _SCRIPT, str(timeout_s), address, *words))
+    return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}
 
 
 _MEASURE: Final = """\
@@ -73,7 +69,7 @@ for word in sys.argv[3:]:
     asked[line.fileno()] = name, line, time.monotonic()
 while asked:
     left = deadline - time.monotonic()
-    answers = poll.poll(max(0, left) * 1000)  # also when it is late: what came while we got no processor did come
+    answers = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
     if left <= 0 and not answers:
         break
     for number, _ in answers:
@@ -90,9 +86,8 @@ while asked:
 async def measure(
     source: Node, address: str, targets: Mapping[str, tuple[Node, int]], *, timeout_s: float
 ) -> dict[str, float | None]:
-    """By target: seconds until so many bytes (beside each target) had come there and the answer was back. None: it was
-    not. `address`: where what is measured by comes from. Raises Trouble, ControlError."""
+    """Send each target the given number of bytes. Return the round-trip times, with None for a timeout."""
     words = [f"{name},{node.peer_address.replace(':', ',')},{size}" for name, (node, size) in targets.items()]
-    printed = await run(source, script(source, _MEASURE, str(timeout_s), address, *words))
-    seconds = {name: float(passed) for name, passed in (line.split() for line in printed.splitlines())}
+    output = await run(source, script(source, _MEASURE, str(timeout_s), address, *words))
+    seconds = {name: float(passed) for name, passed in (line.split() for line in output.splitlines())}
     return {name: seconds.get(name) for name in targets}

@@ -1,5 +1,4 @@
-"""Connections between local nodes that the relay resets: both ends hear of it from the kernel, in the middle of what
-they send. Believed by the connections that were reset; lifted when the relay has nothing of the fault's any more."""
+"""Connection reset faults for local nodes, verified by the relay's count of reset connections."""
 
 from __future__ import annotations
 
@@ -14,25 +13,25 @@ from raftstorm.harness.shell.shell import evidence
 from raftstorm.harness.world import World
 
 SHOW_S: Final = 3.0
-"""Nodes that have lost a connection dial again, sooner or later."""
+"""How long to wait for a connection to reset, since nodes may still be reconnecting."""
 LOOK_S: Final = 0.02
 
 
 class LocalResets:
-    """`Resets`."""
+    """Implements `Resets` through the relay."""
 
     def __init__(self, world: World, relay: RelayLine) -> None:
         self._world = world
         self._relay = relay
         self._before: dict[str, dict[str, int]] = {}
-        """By fault: how many there had been on its links."""
+        """Each link's reset count at the start of a fault, by fault id."""
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
         now = await self._resets()
         before = self._before.setdefault(fault, {link.words: now[link.words] for link in sorted(links)})
         await self._relay.tell(Reset(fault, sorted(links), every_s))
-        last_ns = self._world.now() + int((SHOW_S + every_s) * 1e9)
-        while not any((resets := await self._since(before)).values()) and self._world.now() < last_ns:
+        deadline_ns = self._world.now() + int((SHOW_S + every_s) * 1e9)
+        while not any((resets := await self._since(before)).values()) and self._world.now() < deadline_ns:
             await self._world.sleep(LOOK_S)
         return evidence({"resets": resets}, [] if any(resets.values()) else ["there was no connection to reset"])
 

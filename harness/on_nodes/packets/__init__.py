@@ -1,13 +1,5 @@
-"""Packet faults by a queue of the kernel (NFQUEUE), on the receiving node.
+"""Injects packet faults on the receiving node through NFQUEUE.
 
-    fate.py       what happens to a packet: pure
-    nfqueue.py    the kernel's queue, over netlink
-    agent.py      the process that holds packets and releases them
-    pings.py      what a link does to packets, measured from its source
-    __main__.py   the commands
-
-The kernel passes packets from hindered peers to the agent on the receiving node. The agent decides whether to release
-them at once or later, drop them, or alter them. Copies come in again through the loopback device. The agent runs as
-long as there is something to hinder. If it dies, the kernel lets packets pass (`--queue-bypass`), and drops those that
-were held.
+The kernel hands packets from impaired peers to an agent, which delays, drops, corrupts or duplicates them. The agent
+exits when no fault is left. If it dies, held packets are dropped and new ones pass (`--queue-bypass`).
 """

@@ -1,6 +1,6 @@
 """Commands on a node. Each takes one JSON object and prints one line of JSON.
 
-hinder {"path": the agent's socket, "ways": {address: hindrance}, "number": of its queue}
+hinder {"path": the agent's socket, "ways": {address: impairment}, "number": of its queue}
     -> {"counts": {address: ...}, "kernel": the node's counters}
 measure {"links": {address: [the effects to look for, everything that the link does]}, "seconds": 2.0}
     -> {address: what was seen}
@@ -26,12 +26,12 @@ END_S: Final = 2.0
 
 
 def hinder(path: str, ways: Ways, number: int = NUMBER) -> dict[str, Any]:
-    """Raises QueueTaken, OSError."""
-    os.chdir(os.path.dirname(path))  # a socket's path may have 107 letters, and hosts' folders may be deep
+    """Apply the impairments, starting or stopping the agent as needed. Raises QueueTaken, OSError."""
+    os.chdir(os.path.dirname(path))  # a socket's path may have 107 bytes, and hosts' folders may be deep
     path = os.path.basename(path)
     counts = ask(path, ways) if os.path.exists(path) else None
     if counts is None and ways:
-        counts = _begin(path, ways, number)
+        counts = _start_agent(path, ways, number)
     elif not ways:
         _wait_gone(number)
     return {"counts": counts or {}, "kernel": counters()}
@@ -50,23 +50,23 @@ def counters() -> dict[str, int]:
     }
 
 
-def _begin(path: str, ways: Ways, number: int) -> dict[str, dict[str, int]]:
-    """The agent is a child that outlives this process."""
+def _start_agent(path: str, ways: Ways, number: int) -> dict[str, dict[str, int]]:
+    """Start the agent as a daemon."""
     agent = Agent(path, number)
     counts = agent.hinder(ways)
     if os.fork() == 0:
-        _alone(path)
+        _daemonize(path)
         agent.serve()
         os._exit(0)
     return counts
 
 
-def _alone(path: str) -> None:
-    """Detached from the shell that started it. Its complaints are kept beside its socket."""
+def _daemonize(path: str) -> None:
+    """Detach from the calling shell, and log to a file next to the socket."""
     os.setsid()
-    nothing = os.open(os.devnull, os.O_RDWR)
-    complaints = os.open(f"{path}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-    for number, file in ((0, nothing), (1, nothing), (2, complaints)):
+    devnull = os.open(os.devnull, os.O_RDWR)
+    log = os.open(f"{path}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    for number, file in ((0, devnull), (1, devnull), (2, log)):
         os.dup2(file, number)
 
 
@@ -85,9 +85,9 @@ def _is_held(number: int) -> bool:
 COMMANDS: Final[dict[str, Callable[..., Any]]] = {"hinder": hinder, "measure": measure}
 
 
-def main(command: str, given: str) -> int:
+def main(command: str, arguments: str) -> int:
     try:
-        print(json.dumps(COMMANDS[command](**json.loads(given))), flush=True)
+        print(json.dumps(COMMANDS[command](**json.loads(arguments))), flush=True)
     except QueueTaken as error:
         print(error, file=sys.stderr)
         return 1

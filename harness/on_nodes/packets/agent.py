@@ -1,8 +1,7 @@
-"""The agent: a process on the receiving node that holds packets of hindered peers, and releases them when they are due.
+"""The daemon that holds packets from impaired peers and releases them when they are due.
 
-Requests come over a Unix socket: one JSON line with all peers that are hindered from now on (always the complete list,
-so that no earlier request matters). The answer is one line with its counts. When no peers are left, it releases
-everything that it holds, answers, and ends.
+Each request on its Unix socket is a JSON line with the complete set of impairments, and the response has the packet
+counters. An empty set makes it release all packets and exit.
 """
 
 from __future__ import annotations
@@ -23,14 +22,14 @@ from raftstorm.harness.on_nodes.packets.fate import Channel, Copy, flipped
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER, Packet, Queue
 
 ASK_TIMEOUT_S: Final = 3.0
-_MOST_QUESTION: Final = 1 << 16
+_MAX_REQUEST_BYTES: Final = 1 << 16
 
 Ways = Mapping[str, Mapping[str, Any]]
-"""The peers' addresses -> the fields of their hindrances."""
+"""The impairment fields for each peer address."""
 
 
 class Verdicts(Protocol):
-    """The kernel's queue, for the packets in it."""
+    """Accepts or drops packets in the kernel's queue."""
 
     def accept(self, number: int, data: bytes | None = None) -> None: ...
     def drop(self, number: int) -> None: ...
@@ -43,25 +42,25 @@ class Inject(Protocol):
 
 
 class Arrival(NamedTuple):
-    """A packet that has to arrive. `number` None: a copy, which the kernel does not hold."""
+    """A pending delivery. `number` is None for a duplicate, which the kernel does not hold."""
 
     due_ns: int
     order: int
     source: bytes
     number: int | None
     data: bytes | None
-    """None: unchanged, as the kernel holds it."""
+    """The replacement content, or None to deliver the packet unchanged."""
 
 
 class Holder:
-    """The packets that are held. Its only clock is the time that callers pass."""
+    """Schedules held packets. Callers pass in the current time."""
 
     def __init__(self, queue: Verdicts, inject: Inject) -> None:
         self._queue = queue
         self._inject = inject
         self._rng = Random()
         self._channels: dict[bytes, Channel] = {}
-        """By source address, in the form that packets have."""
+        """The link models, by packed source address."""
         self._due: list[Arrival] = []
         self._clogged: list[Arrival] = []
         self._order = 0
@@ -72,18 +71,17 @@ class Holder:
 
     @property
     def hinders(self) -> bool:
-        """Whether any peer's packets are hindered."""
+        """True if any peer is impaired."""
         return bool(self._channels)
 
-    def hinder(self, ways: Ways, now_ns: int) -> dict[str, dict[str, int]]:
-        """Sets the hindered peers. Packets of a peer that is free again arrive at once, and so do those that waited for
-        a link to be unclogged. Returns the counts of all peers that were hindered until now, or are."""
-        told = {socket.inet_aton(source): Hindrance(**fields) for source, fields in ways.items()}
-        for source, hindrance in told.items():
-            self._channels.setdefault(source, Channel(self._rng)).hindrance = hindrance
+    def hinder(self, impairments: Ways, now_ns: int) -> dict[str, dict[str, int]]:
+        """Replace the impairments, release packets that are no longer affected, and return each peer's counters."""
+        by_source = {socket.inet_aton(source): Hindrance(**fields) for source, fields in impairments.items()}
+        for source, impairment in by_source.items():
+            self._channels.setdefault(source, Channel(self._rng)).hindrance = impairment
         counts = {socket.inet_ntoa(source): channel.counts.as_dict() for source, channel in self._channels.items()}
-        self._channels = {source: self._channels[source] for source in told}
-        self._hasten(now_ns)
+        self._channels = {source: self._channels[source] for source in by_source}
+        self._release_unimpaired(now_ns)
         return counts
 
     def take(self, packet: Packet, now_ns: int) -> None:
@@ -102,7 +100,7 @@ class Holder:
         self.release(now_ns)
 
     def release(self, now_ns: int) -> None:
-        """Everything that is due."""
+        """Deliver all packets that are due."""
         while self._due and self._due[0].due_ns <= now_ns:
             arrival = heappop(self._due)
             if arrival.number is None:
@@ -119,7 +117,7 @@ class Holder:
         else:
             heappush(self._due, arrival)
 
-    def _hasten(self, now_ns: int) -> None:
+    def _release_unimpaired(self, now_ns: int) -> None:
         freed = [one for one in self._clogged if not self._is_clogged(one.source)]
         self._clogged = [one for one in self._clogged if self._is_clogged(one.source)]
         self._due = [one if one.source in self._channels else one._replace(due_ns=now_ns) for one in self._due]
@@ -144,72 +142,72 @@ class Loopback:
 
 
 class Agent:
-    """Raises QueueTaken, OSError."""
+    """Connects the scheduler to the kernel's queue and the control socket. Raises QueueTaken, OSError."""
 
     def __init__(self, path: str, number: int = NUMBER) -> None:
         self._path = path
         self._queue = Queue(number)
-        self._holder = Holder(self._queue, Loopback())
+        self._scheduler = Holder(self._queue, Loopback())
         with suppress(FileNotFoundError):
             os.unlink(path)
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._listener.bind(path)
         self._listener.listen()
 
-    def hinder(self, ways: Ways) -> dict[str, dict[str, int]]:
-        counts = self._holder.hinder(ways, monotonic_ns())
+    def hinder(self, impairments: Ways) -> dict[str, dict[str, int]]:
+        counts = self._scheduler.hinder(impairments, monotonic_ns())
         self._queue.tell()
         return counts
 
     def serve(self) -> None:
-        """Runs as long as there is something to hinder."""
+        """Process packets until no impairment is left."""
         queue, listener = self._queue.fileno(), self._listener.fileno()
         poll = select.poll()
         poll.register(queue, select.POLLIN)
         poll.register(listener, select.POLLIN)
-        while self._holder.hinders:
-            ready = dict(poll.poll(self._patience_ms()))
+        while self._scheduler.hinders:
+            ready = dict(poll.poll(self._poll_timeout_ms()))
             now_ns = monotonic_ns()
             if queue in ready:
                 for packet in self._queue.received():
-                    self._holder.take(packet, now_ns)
-            self._holder.release(now_ns)
+                    self._scheduler.take(packet, now_ns)
+            self._scheduler.release(now_ns)
             self._queue.tell()
             if listener in ready:
-                self._answer()
+                self._handle_request()
 
-    def _patience_ms(self) -> float | None:
-        due_ns = self._holder.next_ns
+    def _poll_timeout_ms(self) -> float | None:
+        due_ns = self._scheduler.next_ns
         return None if due_ns is None else max(0.0, (due_ns - monotonic_ns()) / 1e6)
 
-    def _answer(self) -> None:
-        with suppress(OSError, ValueError), self._listener.accept()[0] as asked:
-            asked.settimeout(ASK_TIMEOUT_S)
-            counts = self.hinder(json.loads(_line(asked)))
-            if not self._holder.hinders:
+    def _handle_request(self) -> None:
+        with suppress(OSError, ValueError), self._listener.accept()[0] as connection:
+            connection.settimeout(ASK_TIMEOUT_S)
+            counts = self.hinder(json.loads(_line(connection)))
+            if not self._scheduler.hinders:
                 os.unlink(self._path)  # the next request finds no agent, and starts one
-            asked.sendall(json.dumps(counts).encode() + b"\n")
+            connection.sendall(json.dumps(counts).encode() + b"\n")
 
 
-def ask(path: str, ways: Ways) -> dict[str, dict[str, int]] | None:
-    """The agent's answer. None if there is no agent."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
-        asking.settimeout(ASK_TIMEOUT_S)
+def ask(path: str, impairments: Ways) -> dict[str, dict[str, int]] | None:
+    """Send impairments to the agent. Return its counters, or None if it is not running."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(ASK_TIMEOUT_S)
         try:
-            asking.connect(path)
-            asking.sendall(json.dumps(ways).encode() + b"\n")
-            counts: dict[str, dict[str, int]] = json.loads(_line(asking))
+            connection.connect(path)
+            connection.sendall(json.dumps(impairments).encode() + b"\n")
+            counts: dict[str, dict[str, int]] = json.loads(_line(connection))
         except (OSError, ValueError):
             return None
         return counts
 
 
 def _line(connection: socket.socket) -> bytes:
-    """Raises OSError if it does not come, or is too long."""
+    """Read one line. Raises OSError if it is incomplete or too long."""
     received = b""
     while not received.endswith(b"\n"):
-        more = connection.recv(_MOST_QUESTION)
-        if not more or len(received) > _MOST_QUESTION:
-            raise OSError("the line ended")
+        more = connection.recv(_MAX_REQUEST_BYTES)
+        if not more or len(received) > _MAX_REQUEST_BYTES:
+            raise OSError("incomplete or oversized message")
         received += more
     return received

@@ -1,4 +1,4 @@
-"""What happens to packets: decisions without sockets or clocks."""
+"""Decides whether and when each packet arrives. It does no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MOST_BACKLOG_NS: Final = NS
 
 
 class Copy(NamedTuple):
-    """One arrival of a packet. `due_ns` None: once the link is no longer clogged."""
+    """One delivery of a packet. `due_ns` is None while the link is clogged."""
 
     due_ns: int | None
     corrupt: bool
@@ -22,16 +22,16 @@ class Copy(NamedTuple):
 
 @dataclass
 class Counts:
-    """Counts of packets since the peer was first hindered."""
+    """Packet counters since the peer was first impaired."""
 
     seen: int = 0
     lost: int = 0
     overflowed: int = 0
-    """Dropped for lack of bandwidth."""
+    """Packets dropped because the bandwidth backlog was full."""
     duplicated: int = 0
     corrupted: int = 0
     delayed: int = 0
-    """Released later than they came, including the overtaken ones."""
+    """Packets released late, including reordered ones."""
     slow: int = 0
     clogged: int = 0
 
@@ -40,64 +40,64 @@ class Counts:
 
 
 class Channel:
-    """The packets of one peer."""
+    """Models the link from one peer."""
 
     def __init__(self, rng: Random) -> None:
         self.hindrance = FREE
         self.counts = Counts()
         self._rng = rng
         self._last_ns = 0
-        """When the last of the packets that keep their order is due."""
+        """The due time of the latest in-order packet."""
         self._free_ns = 0
-        """When a narrow link will have carried everything that it accepted."""
+        """The time at which a bandwidth-limited link finishes its backlog."""
 
     def fate(self, size: int, now_ns: int) -> list[Copy]:
-        """The arrivals of a packet of this many bytes that has just come: none, one or two."""
-        hindrance = self.hindrance
+        """Return zero, one or two deliveries for a packet of `size` bytes."""
+        impairment = self.hindrance
         self.counts.seen += 1
-        if hindrance.loss and self._happens(hindrance.loss):
+        if impairment.loss and self._happens(impairment.loss):
             self.counts.lost += 1
             return []
         copies = [self._copy(size, now_ns)]
-        if hindrance.duplicate and self._happens(hindrance.duplicate):
+        if impairment.duplicate and self._happens(impairment.duplicate):
             self.counts.duplicated += 1
             copies.append(self._copy(size, now_ns))
         return [copy for copy in copies if copy is not None]
 
-    def _happens(self, chance: float) -> bool:
-        return self._rng.random() < chance
+    def _happens(self, probability: float) -> bool:
+        return self._rng.random() < probability
 
     def _copy(self, size: int, now_ns: int) -> Copy | None:
-        hindrance = self.hindrance
-        carried_ns = self._carried(size, now_ns, hindrance.bytes_per_s) if hindrance.bytes_per_s else now_ns
+        impairment = self.hindrance
+        carried_ns = self._carried(size, now_ns, impairment.bytes_per_s) if impairment.bytes_per_s else now_ns
         if carried_ns is None:
             self.counts.overflowed += 1
             return None
-        corrupt = bool(hindrance.corrupt) and self._happens(hindrance.corrupt)
+        corrupt = bool(impairment.corrupt) and self._happens(impairment.corrupt)
         self.counts.corrupted += corrupt
-        if hindrance.clogged:
+        if impairment.clogged:
             self.counts.clogged += 1
             return Copy(None, corrupt)
         due_ns = self._due(carried_ns)
         self.counts.delayed += due_ns > now_ns
         return Copy(due_ns, corrupt)
 
-    def _carried(self, size: int, now_ns: int, width: float) -> int | None:
-        """When a link with this bandwidth has carried it. None: too much is waiting already."""
+    def _carried(self, size: int, now_ns: int, bytes_per_s: float) -> int | None:
+        """Return when the packet finishes transmitting, or None if the backlog is full."""
         if self._free_ns - now_ns > MOST_BACKLOG_NS:
             return None
-        self._free_ns = max(self._free_ns, now_ns) + round(size / width * NS)
+        self._free_ns = max(self._free_ns, now_ns) + round(size / bytes_per_s * NS)
         return self._free_ns
 
     def _due(self, carried_ns: int) -> int:
-        hindrance = self.hindrance
-        delay_s = hindrance.delay_s
-        if hindrance.jitter_s:
-            delay_s += self._rng.uniform(-hindrance.jitter_s, hindrance.jitter_s)
+        impairment = self.hindrance
+        delay_s = impairment.delay_s
+        if impairment.jitter_s:
+            delay_s += self._rng.uniform(-impairment.jitter_s, impairment.jitter_s)
         due_ns = carried_ns + round(delay_s * NS) if delay_s > 0 else carried_ns
-        if hindrance.slow and self._happens(hindrance.slow):
+        if impairment.slow and self._happens(impairment.slow):
             self.counts.slow += 1
-            return due_ns + round(self._rng.random() * hindrance.slow_s * NS)
+            return due_ns + round(self._rng.random() * impairment.slow_s * NS)
         self._last_ns = max(self._last_ns, due_ns)
         return self._last_ns
 
@@ -107,5 +107,5 @@ def flipped(packet: bytes, rng: Random) -> bytes:
     header = (packet[0] & 0x0F) * 4
     if len(packet) <= header:
         return packet
-    place = rng.randrange(header, len(packet))
-    return packet[:place] + bytes([packet[place] ^ (1 << rng.randrange(8))]) + packet[place + 1 :]
+    offset = rng.randrange(header, len(packet))
+    return packet[:offset] + bytes([packet[offset] ^ (1 << rng.randrange(8))]) + packet[offset + 1 :]

@@ -32,7 +32,7 @@ _SOL_NETLINK, _NO_ENOBUFS = 270, 5
 _BUFFER_BYTES: Final = 8 << 20
 _MESSAGE_BYTES: Final = (1 << 16) + 4096
 """The largest message with a packet in it, and the largest batch of verdicts."""
-_AT_ONCE: Final = 64
+_BATCH_SIZE: Final = 64
 """Packets that are read before the kernel gets their verdicts."""
 
 _HEADER: Final = struct.Struct("=IHHII")
@@ -51,7 +51,7 @@ _COPY_WHOLE: Final = 2
 
 
 class Packet(NamedTuple):
-    """`number`: the kernel's, for the verdict. `data`: from the IP header on."""
+    """A queued IP packet and the id that its verdict must carry."""
 
     number: int
     data: bytes
@@ -71,13 +71,13 @@ def message(kind: int, flags: int, queue: int, attributes: bytes) -> bytes:
 
 
 def verdict(queue: int, number: int, *, accept: bool, data: bytes | None = None) -> bytes:
-    """`data`: replaces the packet's content."""
-    said = attribute(_VERDICT_HEADER, struct.pack(">II", _ACCEPT if accept else _DROP, number))
-    return message(_VERDICT, _REQUEST, queue, said if data is None else said + attribute(_PAYLOAD, data))
+    """Encode a verdict. `data` replaces the packet's content."""
+    encoded = attribute(_VERDICT_HEADER, struct.pack(">II", _ACCEPT if accept else _DROP, number))
+    return message(_VERDICT, _REQUEST, queue, encoded if data is None else encoded + attribute(_PAYLOAD, data))
 
 
 def configuration(queue: int) -> list[bytes]:
-    """The requests that make a queue: whole packets, at most this many."""
+    """Encode the requests that bind a queue, set its length and ask for whole packets."""
     parts = (
         (_COMMAND, struct.pack(">BBH", _BIND, 0, socket.AF_INET)),
         (_LENGTH, struct.pack(">I", MOST_WAITING)),
@@ -87,7 +87,7 @@ def configuration(queue: int) -> list[bytes]:
 
 
 def parts(datagram: bytes) -> Iterator[tuple[int, bytes]]:
-    """The messages in what was received: each with its type, without its header."""
+    """Yield the type and body of each netlink message in a datagram."""
     at = 0
     while at + _HEADER.size <= len(datagram):
         length, kind, _, _, _ = _HEADER.unpack_from(datagram, at)
@@ -96,7 +96,7 @@ def parts(datagram: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def packets(datagram: bytes) -> list[Packet]:
-    """Every packet passes here, so it reads only what is needed."""
+    """Parse the packets in a datagram. This is the hot path."""
     found, at = [], 0
     while at < len(datagram):
         length, kind = _LENGTH_AND_KIND.unpack_from(datagram, at)
@@ -107,7 +107,7 @@ def packets(datagram: bytes) -> list[Packet]:
 
 
 def _packet(datagram: bytes, at: int, end: int) -> Packet:
-    """From its attributes, of which the payload is the last."""
+    """Parse a packet's attributes. The payload always comes last."""
     number = 0
     while at < end:
         length, kind = _ATTRIBUTE.unpack_from(datagram, at)
@@ -119,66 +119,64 @@ def _packet(datagram: bytes, at: int, end: int) -> Packet:
     return Packet(number, b"")
 
 
-def _make_room(line: socket.socket) -> None:
-    """A buffer of the wanted size needs a privilege on the machine itself, which nodes of a rootless engine lack. They
-    get what the machine allows everybody (net.core.rmem_max), and the kernel drops the part of a burst that does not
-    fit."""
+def _enlarge_buffer(netlink: socket.socket) -> None:
+    """Enlarge the receive buffer. Rootless containers are capped at net.core.rmem_max, and may drop bursts."""
     try:
-        line.setsockopt(socket.SOL_SOCKET, getattr(socket, "SO_RCVBUFFORCE", 33), _BUFFER_BYTES)
+        netlink.setsockopt(socket.SOL_SOCKET, getattr(socket, "SO_RCVBUFFORCE", 33), _BUFFER_BYTES)
     except PermissionError:
-        line.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
+        netlink.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
 
 
 class Queue:
-    """This process's queue, from now until it ends. Raises QueueTaken."""
+    """An NFQUEUE that stays bound until the process exits. Raises QueueTaken."""
 
     def __init__(self, number: int = NUMBER) -> None:
         self._number = number
         self._accepted = verdict(number, 0, accept=True)[:-4]
-        """What most verdicts consist of, except the packet's number, which comes last."""
+        """A pre-encoded accept verdict, without the trailing packet id."""
         self._early: list[Packet] = []
-        """Packets that came before the kernel's last answer."""
+        """Packets that arrived while the queue was being configured."""
         self._verdicts = b""
         """Verdicts that the kernel has not received yet."""
         try:
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
-            _make_room(self._socket)
+            _enlarge_buffer(self._socket)
             self._socket.setsockopt(_SOL_NETLINK, _NO_ENOBUFS, 1)
             for request in configuration(number):
-                self._ask(request)
+                self._request(request)
         except OSError as error:
-            raise QueueTaken(f"queue {number} of the packet filter cannot be had: {error.strerror}") from error
+            raise QueueTaken(f"queue {number} of the packet filter is unavailable: {error.strerror}") from error
         self._socket.setblocking(False)
 
     def fileno(self) -> int:
         return self._socket.fileno()
 
     def received(self) -> list[Packet]:
-        """The packets that are waiting, or the first of very many."""
+        """Return a batch of waiting packets."""
         found, self._early = self._early, []
         with suppress(BlockingIOError):
-            for _ in range(_AT_ONCE):
+            for _ in range(_BATCH_SIZE):
                 found += packets(self._socket.recv(_MESSAGE_BYTES))
         return found
 
     def accept(self, number: int, data: bytes | None = None) -> None:
-        """The kernel learns of it by `tell`."""
+        """Buffer a verdict that accepts a packet."""
         if data is None:
-            self._say(self._accepted + number.to_bytes(4, "big"))
+            self._buffer(self._accepted + number.to_bytes(4, "big"))
         else:
-            self._say(verdict(self._number, number, accept=True, data=data))
+            self._buffer(verdict(self._number, number, accept=True, data=data))
 
     def drop(self, number: int) -> None:
-        """Like `accept`."""
-        self._say(verdict(self._number, number, accept=False))
+        """Buffer a verdict that drops a packet."""
+        self._buffer(verdict(self._number, number, accept=False))
 
     def tell(self) -> None:
-        """The kernel acts on all verdicts before this returns."""
+        """Send the buffered verdicts. The kernel applies them before this returns."""
         if self._verdicts:
-            said, self._verdicts = self._verdicts, b""
-            self._send(said)
+            encoded, self._verdicts = self._verdicts, b""
+            self._send(encoded)
 
-    def _say(self, verdict: bytes) -> None:
+    def _buffer(self, verdict: bytes) -> None:
         if len(self._verdicts) + len(verdict) > _MESSAGE_BYTES:
             self.tell()
         self._verdicts += verdict
@@ -186,13 +184,15 @@ class Queue:
     def _send(self, request: bytes) -> None:
         self._socket.sendto(request, (0, 0))
 
-    def _ask(self, request: bytes) -> None:
+    def _request(self, request: bytes) -> None:
         """Raises OSError if the kernel refuses."""
         self._send(request)
         while True:
-            answer = self._socket.recv(_MESSAGE_BYTES)
-            self._early += packets(answer)
-            codes = [int.from_bytes(body[:4], byteorder, signed=True) for kind, body in parts(answer) if kind == _ERROR]
+            response = self._socket.recv(_MESSAGE_BYTES)
+            self._early += packets(response)
+            codes = [
+                int.from_bytes(body[:4], byteorder, signed=True) for kind, body in parts(response) if kind == _ERROR
+            ]
             if any(codes):
                 raise OSError(-codes[0], os.strerror(-codes[0]))
             if codes:

@@ -1,8 +1,7 @@
-"""What a link does to packets, measured from its source: trains of pings, which the peer's kernel answers.
+"""Measures a link's impairments by sending trains of pings from its source.
 
-The rules of packet faults leave answers (ICMP echo replies) alone, so every effect comes from the way there. Trains go
-out until all wanted effects have been seen on every link, or the time is over: a link that loses two packets in a
-hundred takes longer to show it than one that loses half.
+Echo replies are exempt from packet faults, so only the forward direction is measured. Trains are sent until every
+expected effect has been observed or the time is up.
 """
 
 from __future__ import annotations
@@ -20,30 +19,30 @@ from raftstorm.harness.on_nodes.hindrance import Hindrance
 TRAIN: Final = 20
 SPACING_S: Final = 0.0005
 PAUSE_S: Final = 0.02
-"""Between two trains."""
+"""The gap between two trains."""
 SMALL_BYTES: Final = 56
 LARGE_BYTES: Final = 1400
-"""For measuring a link's bandwidth."""
+"""The ping size for measuring bandwidth."""
 LARGE_TRAIN: Final = 6
 OVERTAKEN_BY: Final = 3
 """An unanswered ping is lost once this many later ones have been answered, unless packets overtake each other."""
 PATIENCE_S: Final = 0.25
 """How long to wait for answers, in addition to the delay of the fault."""
 ENOUGH: Final = 12
-"""If none of this many pings is answered, none will be."""
+"""The number of unanswered pings after which a link counts as silent."""
 CLEAN: Final = 8
-"""If this many pings in a row are each answered once, in order, nothing hinders the link."""
+"""The number of consecutive in-order replies after which a link counts as healthy."""
 _REQUEST, _REPLY = 8, 0
 _HEADER: Final = struct.Struct(">BBHHH")
 
 
 class Train:
-    """What has been seen of the pings to one peer. Times in seconds, of any clock."""
+    """The pings sent to one peer and their replies."""
 
-    def __init__(self, hindrance: Hindrance, link: Hindrance | None = None) -> None:
-        """`hindrance`: the effects to look for. `link`: everything that the link does, if that is more."""
-        self.hindrance = hindrance
-        self.link = hindrance if link is None else link
+    def __init__(self, impairment: Hindrance, link: Hindrance | None = None) -> None:
+        """Look for the given impairment. `link` is the link's total impairment, if other faults add to it."""
+        self.hindrance = impairment
+        self.link = impairment if link is None else link
         self._sent: list[float] = []
         self._answers: dict[int, list[float]] = {}
         self._order: list[int] = []
@@ -55,13 +54,13 @@ class Train:
 
     @property
     def length(self) -> int:
-        """How many pings make sense at a time."""
+        """The number of pings per train."""
         if self.hindrance == Hindrance():
             return CLEAN
         return LARGE_TRAIN if self.large else TRAIN
 
     def send(self, now_s: float) -> int:
-        """The number of the next ping."""
+        """Record a ping and return its sequence number."""
         self._sent.append(now_s)
         return len(self._sent) - 1
 
@@ -78,7 +77,7 @@ class Train:
 
     @property
     def overtaken(self) -> int:
-        """Answered after a later one."""
+        """The number of replies that arrived out of order."""
         highest, count = -1, 0
         for number in self._order:
             count += number < highest
@@ -86,19 +85,19 @@ class Train:
         return count
 
     @property
-    def patience_s(self) -> float:
+    def timeout_s(self) -> float:
         """A ping that is not answered within this time is lost."""
-        return PATIENCE_S + self.usual_s + self.link.slow_s
+        return PATIENCE_S + self.max_delay_s + self.link.slow_s
 
     @property
-    def usual_s(self) -> float:
-        """The longest time of a ping that nothing overtakes."""
+    def max_delay_s(self) -> float:
+        """The longest expected delay of a ping that is not reordered."""
         return self.link.delay_s + self.link.jitter_s + (1.0 if self.link.bytes_per_s else 0.0)
 
     def lost(self, now_s: float) -> int:
         unanswered = [number for number in range(len(self._sent)) if number not in self._answers]
         return sum(
-            now_s - self._sent[number] > self.patience_s or (not self.link.slow and self._passed(number))
+            now_s - self._sent[number] > self.timeout_s or (not self.link.slow and self._passed(number))
             for number in unanswered
         )
 
@@ -119,7 +118,7 @@ class Train:
         return (LARGE_TRAIN - 1) * (LARGE_BYTES + 28) / max(spent_s, 1e-6)
 
     def shows(self, now_s: float) -> bool:
-        """Whether all wanted effects have been seen."""
+        """Return True once all expected effects have been observed."""
         wanted, trips = self.hindrance, self.round_trips_s
         if wanted == Hindrance():
             return self.clean
@@ -135,8 +134,8 @@ class Train:
         )
 
     def silent(self, now_s: float) -> bool:
-        """There are no answers at all, so it makes no sense to go on."""
-        return len(self._sent) >= ENOUGH and not self._answers and now_s - self._sent[0] > self.patience_s
+        """Return True if so many pings went unanswered that measuring is pointless."""
+        return len(self._sent) >= ENOUGH and not self._answers and now_s - self._sent[0] > self.timeout_s
 
     def done(self, now_s: float) -> bool:
         return self.shows(now_s) or self.silent(now_s)
@@ -149,7 +148,7 @@ class Train:
 
     def as_dict(self, now_s: float) -> dict[str, Any]:
         trips = self.round_trips_s
-        told: dict[str, Any] = {
+        report: dict[str, Any] = {
             "shown": self.shows(now_s),
             "sent": len(self._sent),
             "answered": len(self._answers),
@@ -158,44 +157,42 @@ class Train:
             "overtaken": self.overtaken,
         }
         if trips:
-            told["round_trip_ms"] = [
+            report["round_trip_ms"] = [
                 round(1000 * each, 3) for each in (min(trips), sorted(trips)[len(trips) // 2], max(trips))
             ]
         if self.bytes_per_s is not None:
-            told["bytes_per_s"] = round(self.bytes_per_s)
-        return told
+            report["bytes_per_s"] = round(self.bytes_per_s)
+        return report
 
 
 def measure(links: Mapping[str, Sequence[Mapping[str, Any]]], seconds: float) -> dict[str, dict[str, Any]]:
-    """By peer's address: the effects to look for, and everything that the link does (fields of hindrances) -> what was
-    seen. Ends as soon as all of it has been seen, or after this many seconds. Raises OSError."""
+    """Measure links, given the expected and total impairment for each peer address. Raises OSError."""
     trains = {address: Train(*(Hindrance(**fields) for fields in both)) for address, both in links.items()}
-    pinging, ident = _open()
-    with pinging:
-        pinging.setblocking(False)
-        _Measuring(pinging, ident, trains).run(monotonic() + seconds)
+    icmp, ident = _open()
+    with icmp:
+        icmp.setblocking(False)
+        _Pinger(icmp, ident, trains).run(monotonic() + seconds)
     now_s = monotonic()
     return {address: train.as_dict(now_s) for address, train in trains.items()}
 
 
 def _open() -> tuple[socket.socket, int]:
-    """A socket for pings, and the identity of its requests. If the kernel permits, it receives only its own answers; a
-    raw socket receives those of everybody who is measuring. Raises OSError."""
+    """Return a ping socket and its ICMP id. A datagram socket is preferred, as it sees only its own replies."""
     try:
-        pinging = socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP)
+        icmp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP)
     except PermissionError:
         return socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP), os.getpid() & 0xFFFF
-    pinging.bind(("", 0))
-    return pinging, pinging.getsockname()[1]
+    icmp.bind(("", 0))
+    return icmp, icmp.getsockname()[1]
 
 
-class _Measuring:
-    def __init__(self, pinging: socket.socket, ident: int, trains: Mapping[str, Train]) -> None:
-        self._socket = pinging
+class _Pinger:
+    def __init__(self, icmp: socket.socket, ident: int, trains: Mapping[str, Train]) -> None:
+        self._socket = icmp
         self._trains = trains
         self._id = ident
         self._poll = select.poll()
-        self._poll.register(pinging, select.POLLIN)
+        self._poll.register(icmp, select.POLLIN)
 
     def run(self, deadline_s: float) -> None:
         while left := [address for address, train in self._trains.items() if not train.done(monotonic())]:
@@ -211,12 +208,12 @@ class _Measuring:
                 self._wait_answers(left, deadline_s)
 
     def _waits(self, address: str) -> bool:
-        """Whether another train would show nothing before the answers to this one have come."""
+        """Return True if this train's replies must arrive before the next train is useful."""
         link = self._trains[address].link
         return bool(link.bytes_per_s or link.delay_s or link.clogged)
 
     def _wait_answers(self, left: list[str], deadline_s: float) -> None:
-        most_s = PATIENCE_S + max(self._trains[address].usual_s for address in left)
+        most_s = PATIENCE_S + max(self._trains[address].max_delay_s for address in left)
         until_s = min(deadline_s, monotonic() + most_s)
         while monotonic() < until_s and not all(self._trains[address].done(monotonic()) for address in left):
             self._listen(PAUSE_S)
@@ -246,8 +243,7 @@ def request(ident: int, number: int, size: int) -> bytes:
 
 
 def answer(packet: bytes, ident: int) -> int | None:
-    """The number of the ping that a packet answers, with its IPv4 header or from ICMP's on. None: it is not one of
-    ours."""
+    """Return the sequence number of an echo reply, or None if it is not ours. The IP header is optional."""
     start = (packet[0] & 0x0F) * 4 if packet[0] >> 4 == 4 else 0
     number: int
     kind, _, _, answered, number = _HEADER.unpack_from(packet, start)

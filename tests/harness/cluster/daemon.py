@@ -1,5 +1,4 @@
-"""A Docker daemon of a test's own: on its own socket, with its own data, in a network namespace of its own, so that its
-packet filter is not this machine's either."""
+"""A private Docker daemon for tests, with its own socket, data directory and network namespace."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes for capabilities to work on: a shell that understands just the commands that they send."""
+"""Fake nodes whose shell understands exactly the commands that the fault capabilities send."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What goes and what stays: by labels alone, decided here on a made-up engine."""
+"""Label-based cleanup, against a fake engine."""
 
 from __future__ import annotations
 
@@ -96,25 +96,25 @@ def test_clean(engine: FakeEngine, force: bool, gone: list[str]) -> None:
     assert sorted(engine.removed) == sorted(f"{kind}-{name}" for kind in ("c", "id", "v") for name in gone)
 
 
-def test_the_next_run_takes_what_crashed_and_no_more(engine: FakeEngine) -> None:
+def test_next_run_removes_only_crashed_clusters(engine: FakeEngine) -> None:
     assert cleanup.clean_crashed(engine).containers == ["c-crashed"]  # type: ignore[arg-type]
 
 
-def test_what_the_engine_was_making_yet_goes_too() -> None:
+def test_resources_created_during_cleanup_are_removed() -> None:
     """Its harness was killed in the middle of asking for it."""
     engine = FakeEngine({"crashed": labels("crashed", DEAD)}, late="crashed")
     cleaned = cleanup.remove_run(engine, "crashed")  # type: ignore[arg-type]
     assert (cleaned.containers, cleaned.networks, cleaned.volumes) == (["c-crashed"], ["n-crashed"], ["v-crashed"])
 
 
-def test_leftovers_are_those_that_clean_would_take(engine: FakeEngine) -> None:
+def test_leftovers_match_what_clean_removes(engine: FakeEngine) -> None:
     assert cleanup.leftovers(engine) == ["crashed", "kept"]  # type: ignore[arg-type]
 
 
-def test_old_images_go_when_asked_for(engine: FakeEngine) -> None:
+def test_old_images_are_removed_on_request(engine: FakeEngine) -> None:
     assert clean(images=True).images == ["raftstorm/node:old", "raftstorm/node:old-variant"]
 
 
-def test_cleaned_is_true_when_something_went() -> None:
+def test_result_is_truthy_if_anything_was_removed() -> None:
     assert not Cleaned(in_use=["running"])
     assert Cleaned(volumes=["v"])

@@ -1,4 +1,4 @@
-"""What power and disk faults believe, on machines whose disks do as the test says."""
+"""Verification of power and disk faults, against fake nodes."""
 
 from __future__ import annotations
 
@@ -153,13 +153,13 @@ def test_power_is_cut_and_comes_back() -> None:
     assert not site["n2"].off
 
 
-def test_power_of_a_server_that_does_not_run() -> None:
+def test_power_cut_needs_a_running_server() -> None:
     site = FrailSite()
     site["n2"].pid = None
     assert do(site, lambda offered: power(offered).cut(["n2"])).trouble == "n2: no server process is running"
 
 
-def test_a_sync_that_was_to_be_torn_and_did_not_come() -> None:
+def test_torn_write_needs_a_sync() -> None:
     site = FrailSite()
     site["n2"].in_time = False
     cut = do(site, lambda offered: power(offered).cut(["n2"], torn=True))
@@ -176,7 +176,7 @@ def test_a_sync_that_was_to_be_torn_and_did_not_come() -> None:
         (DiskFailure.READS, {"read": "EIO"}),
     ],
 )
-def test_a_failing_disk_is_shown_by_a_probe_and_mended(failure: DiskFailure, met: dict[str, str]) -> None:
+def test_disk_failure_is_verified_and_repaired(failure: DiskFailure, met: dict[str, str]) -> None:
     site = FrailSite()
 
     async def work(offered: Capabilities) -> None:
@@ -195,7 +195,7 @@ def test_a_failing_disk_is_shown_by_a_probe_and_mended(failure: DiskFailure, met
 
 
 @pytest.mark.parametrize("failure", DiskFailure)
-def test_a_disk_that_goes_on_is_told(failure: DiskFailure) -> None:
+def test_disk_that_keeps_working_is_reported(failure: DiskFailure) -> None:
     site = FrailSite()
     site["n2"].deaf_disk = True
     told = do(site, lambda offered: disks(offered).fail(["n2"], failure))
@@ -214,7 +214,7 @@ def test_a_slow_disk() -> None:
 
 @pytest.mark.parametrize("harm", Harm)
 @pytest.mark.parametrize(("stored", "file"), [(Stored.LOG, "wal-1"), (Stored.SNAPSHOT, "snapshot")])
-def test_harm_and_its_repair(harm: Harm, stored: Stored, file: str) -> None:
+def test_corruption_and_repair(harm: Harm, stored: Stored, file: str) -> None:
     site = FrailSite()
 
     async def work(offered: Capabilities) -> None:
@@ -229,21 +229,21 @@ def test_harm_and_its_repair(harm: Harm, stored: Stored, file: str) -> None:
     assert site["n5"].pid is not None
 
 
-def test_a_server_that_believes_what_was_harmed_is_told() -> None:
+def test_server_that_accepts_corruption_is_recorded() -> None:
     site = FrailSite()
     site["n5"].believes_anything = True
     details = worked(do(site, lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP)))["n5"]
     assert (details["starts"], details["pid"]) == (True, 200)
 
 
-def test_a_server_that_takes_its_time_to_refuse() -> None:
+def test_server_that_exits_late() -> None:
     site = FrailSite()
     site["n5"].refuses_late = True
     details = worked(do(site, lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP)))["n5"]
     assert (details["starts"], details["refuses"]) == (False, "10:11 CRITICAL cannot start")
 
 
-def test_where_nothing_can_be_harmed_the_server_is_started_again() -> None:
+def test_server_restarts_if_nothing_can_be_corrupted() -> None:
     site = FrailSite()
     site["n5"].no_files = True
     trouble = do(site, lambda offered: disks(offered).harm(["n5"], Harm.TRUNCATION)).trouble
@@ -252,7 +252,7 @@ def test_where_nothing_can_be_harmed_the_server_is_started_again() -> None:
     assert site["n5"].pid is not None
 
 
-def test_all_faults_together_harm_a_minority() -> None:
+def test_at_most_a_minority_is_corrupted() -> None:
     site = FrailSite()
 
     async def work(offered: Capabilities) -> None:
@@ -266,7 +266,7 @@ def test_all_faults_together_harm_a_minority() -> None:
     do(site, work)
 
 
-def test_harm_cannot_be_aimed_where_the_system_does_not_say_what_its_files_hold(
+def test_targeted_corruption_needs_file_patterns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delattr(FrailSite, "files")
@@ -274,7 +274,7 @@ def test_harm_cannot_be_aimed_where_the_system_does_not_say_what_its_files_hold(
     assert trouble == "fake does not say which of its files hold its log"
 
 
-def test_a_disk_that_does_not_answer_is_no_finding() -> None:
+def test_unresponsive_disk_is_a_harness_error() -> None:
     site = FrailSite()
     site["n3"].no_disk = True
     for act in (
@@ -285,5 +285,5 @@ def test_a_disk_that_does_not_answer_is_no_finding() -> None:
     ):
         with pytest.raises(ControlError, match="The disk of node n3 could not be controlled: the disk does not answer"):
             do(site, act)
-    with pytest.raises(ControlError, match="Node n3 has no disk that can fail"):
+    with pytest.raises(ControlError, match="Node n3 could not mount its faulty disk"):
         site.world.run(wait_for_disk(site.nodes[2]))

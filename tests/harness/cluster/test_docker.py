@@ -1,4 +1,4 @@
-"""Clusters in containers: up, down, and nothing left; whose they are; and what is said where they cannot be."""
+"""The Docker backend: lifecycle, ownership and errors."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_containers_have_few_privileges(name: str, node_image: str) -> None:
 
 
 @docker_test
-def test_two_clusters_at_once_and_one_name_once(name: str, node_image: str, client: docker.DockerClient) -> None:
+def test_concurrent_clusters_need_distinct_names(name: str, node_image: str, client: docker.DockerClient) -> None:
     async def main() -> None:
         first, second = (DockerCluster(name + suffix, ["n1"], image=node_image) for suffix in ("-a", "-b"))
         try:
@@ -145,7 +145,7 @@ def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> N
 
 
 @docker_test
-def test_a_dead_harness_leaves_a_cluster_to_the_next_run(
+def test_next_run_removes_a_dead_harness_cluster(
     name: str, node_image: str, client: docker.DockerClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Other tests' clusters are there too, all of them alive: they stay."""
@@ -171,7 +171,7 @@ def test_a_dead_harness_leaves_a_cluster_to_the_next_run(
 
 
 @docker_test
-def test_an_image_that_is_not_there(name: str, client: docker.DockerClient) -> None:
+def test_missing_image(name: str, client: docker.DockerClient) -> None:
     with pytest.raises(BadInput, match="no image nobody/nothing:1 here"):
         require("nobody/nothing:1")
     with pytest.raises(BadInput, match="no image nobody/nothing:1 here"):
@@ -180,7 +180,7 @@ def test_an_image_that_is_not_there(name: str, client: docker.DockerClient) -> N
 
 
 @docker_test
-def test_an_image_that_is_no_node(name: str, node_image: str, client: docker.DockerClient) -> None:
+def test_image_without_sshd(name: str, node_image: str, client: docker.DockerClient) -> None:
     """Whatever fails on the way up, what was made is taken away again."""
     tag = f"raftstorm/test:{name}"
     api = client.api
@@ -188,9 +188,7 @@ def test_an_image_that_is_no_node(name: str, node_image: str, client: docker.Doc
     api.commit(container["Id"], repository="raftstorm/test", tag=name, conf={"Cmd": ["sh", "-c", "echo no; exit 1"]})
     api.remove_container(container["Id"])
     try:
-        with pytest.raises(
-            CannotRun, match=r"node n1 ended as soon as it was started: no\.|n1 could not be controlled"
-        ):
+        with pytest.raises(CannotRun, match=r"node n1 exited immediately: no\.|n1 could not be controlled"):
             asyncio.run(DockerCluster(name, ["n1"], image=tag).up())
         assert left(client, name) == (0, 0, 0)
     finally:
@@ -198,7 +196,7 @@ def test_an_image_that_is_no_node(name: str, node_image: str, client: docker.Doc
 
 
 @docker_test
-def test_cancelled_on_the_way_up(name: str, node_image: str, client: docker.DockerClient) -> None:
+def test_cancelled_during_startup(name: str, node_image: str, client: docker.DockerClient) -> None:
     async def main() -> None:
         cluster = DockerCluster(name, ["n1", "n2"], image=node_image)
         task = asyncio.ensure_future(cluster.up())

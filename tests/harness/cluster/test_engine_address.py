@@ -1,4 +1,4 @@
-"""Which engine is meant: what is said by the environment, by a context of the docker command, and by nobody."""
+"""Engine selection by environment variables, Docker contexts and default sockets."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
             monkeypatch.delenv(name, raising=False)
         monkeypatch.setenv("HOME", folder)
         monkeypatch.setenv("XDG_RUNTIME_DIR", f"{folder}/run")
-        monkeypatch.setattr(address, "_USUAL", f"unix://{folder}/docker.sock")
+        monkeypatch.setattr(address, "_DEFAULT_SOCKET", f"unix://{folder}/docker.sock")
         monkeypatch.setattr(address, "_PODMAN", f"unix://{folder}/podman.sock")
         yield Path(folder)
 
@@ -67,7 +67,7 @@ def use(home: Path, text: str) -> None:
     (home / ".docker" / "config.json").write_text(text)
 
 
-def test_the_order_is_that_of_the_docker_command(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_precedence_matches_the_docker_command(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("used", "wanted"):
         context(home, name, {"Host": f"unix:///{name}.sock"})
     assert find() == EngineAddress(f"unix://{home}/docker.sock")
@@ -103,7 +103,7 @@ def test_certificates(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert find().tls == Tls(files / "ca.pem", files / "cert.pem", files / "key.pem", verify=True)
 
 
-def test_where_nobody_says_anything_the_first_that_answers_is_taken(home: Path, answers: Callable[[Path], str]) -> None:
+def test_first_responding_socket_is_the_default(home: Path, answers: Callable[[Path], str]) -> None:
     """Docker without root, Podman without root, Podman: each is only found while none before it answers."""
     for path in ("podman.sock", "run/podman/podman.sock", "run/docker.sock", "docker.sock"):
         url = answers(home / path)
@@ -111,7 +111,7 @@ def test_where_nobody_says_anything_the_first_that_answers_is_taken(home: Path, 
 
 
 @pytest.mark.parametrize("text", ["{", "[]", '{"currentContext": 3}', "{}"])
-def test_a_configuration_that_says_nothing(home: Path, text: str) -> None:
+def test_empty_configuration(home: Path, text: str) -> None:
     use(home, text)
     assert find() == EngineAddress(f"unix://{home}/docker.sock")
 

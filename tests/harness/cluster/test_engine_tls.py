@@ -1,4 +1,4 @@
-"""An engine that shows a certificate: a server on loopback that answers as one, and an authority of the test's own."""
+"""TLS connections to a fake engine on loopback, with a test CA."""
 
 from __future__ import annotations
 
@@ -76,15 +76,13 @@ def engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     server.server_close()
 
 
-def test_the_engines_own_authority_is_asked_whatever_the_environment_says_of_others(
-    engine: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_engine_ca_overrides_the_environment(engine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_CERT_PATH", str(engine))
     with closing(connect()) as client:
         assert name_and_version(client) == "Docker 99.1"
 
 
-def test_an_engine_for_which_nobody_vouches(engine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_untrusted_certificate(engine: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_CERT_PATH", str(engine.parent / "other"))
     with pytest.raises(CannotRun, match=r"No Docker engine answers at tcp://.*certificate verify failed") as caught:
         connect()

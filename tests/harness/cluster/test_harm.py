@@ -1,4 +1,4 @@
-"""Which file is harmed, and where in it."""
+"""The choice of which file and byte to corrupt."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_snapshot_is_hit_as_often_as_the_log(harm: Harm) -> None:
 
 
 @pytest.mark.parametrize(("stored", "paths"), [(Stored.LOG, {"wal-2", "wal-3"}), (Stored.SNAPSHOT, {"snapshot"})])
-def test_it_can_be_aimed(stored: Stored, paths: set[str]) -> None:
+def test_file_kind_can_be_targeted(stored: Stored, paths: set[str]) -> None:
     drawn = (draw_wound(FILES, Harm.TRUNCATION, Random(seed), patterns(RAFT, stored)) for seed in SEEDS)
     assert {wound.path for wound in drawn if wound} == paths
 
@@ -63,17 +63,17 @@ def test_it_can_be_aimed(stored: Stored, paths: set[str]) -> None:
         (None, []),
     ],
 )
-def test_where_there_is_no_such_file(stored: Stored | None, files: list[Durable]) -> None:
+def test_no_matching_file(stored: Stored | None, files: list[Durable]) -> None:
     for harm in Harm:
         assert draw_wound(files, harm, Random(1), patterns(RAFT, stored)) is None
 
 
-def test_a_system_that_does_not_say_what_its_files_hold() -> None:
+def test_system_without_file_patterns() -> None:
     etcd = plugins.load("system", "etcd")
     assert patterns(etcd, None) == ANY
     assert not patterns(etcd, Stored.LOG)
 
 
-def test_the_other_copies_are_a_majority() -> None:
+def test_majority_stays_intact() -> None:
     assert too_many({"n2", "n1"}, range(5)) is None
     assert str(too_many({"n2", "n1"}, range(4))).startswith("n1, n2 would be damaged together")

@@ -1,4 +1,4 @@
-"""Limits of containers: what is believed of what the control group shows, and of an engine that refuses."""
+"""Verification of CPU and memory limits."""
 
 from __future__ import annotations
 
@@ -157,13 +157,13 @@ def verify(limits: ContainerLimits) -> Awaitable[Evidence]:
         ),
     ],
 )
-def test_what_control_groups_say(printed: str, group: Group) -> None:
+def test_cgroup_parsing(printed: str, group: Group) -> None:
     """Of the first and of the second version."""
     assert parsed(printed) == group
     assert not group.memory_limited
 
 
-def test_a_quota_is_believed_when_it_has_been_used_up() -> None:
+def test_cpu_limit_is_verified_by_throttling() -> None:
     container = Container(VirtualWorld(0))
     begun = outcome(container, starve)
     assert begun.effective, begun.trouble
@@ -174,7 +174,7 @@ def test_a_quota_is_believed_when_it_has_been_used_up() -> None:
 
 
 @pytest.mark.parametrize("outlives", [False, True])
-def test_memory_is_believed_to_be_used_up_when_the_kernel_has_ended_the_server(outlives: bool) -> None:
+def test_memory_limit_is_verified_by_an_oom_kill(outlives: bool) -> None:
     container = Container(VirtualWorld(0), outlives=outlives)
     begun = outcome(container, exhaust)
     assert begun.details["n1"] == {
@@ -200,7 +200,7 @@ def test_memory_is_believed_to_be_used_up_when_the_kernel_has_ended_the_server(o
         ({"clinging": True}, [exhaust, relieve], "memory is still limited to"),
     ],
 )
-def test_what_is_not_believed(wrong: dict[str, bool], acts: list[Act], trouble: str) -> None:
+def test_unverified_limits_are_ineffective(wrong: dict[str, bool], acts: list[Act], trouble: str) -> None:
     evidence = outcome(Container(VirtualWorld(0), **wrong), *acts)  # type: ignore[arg-type]
     assert not evidence.effective
     assert trouble in str(evidence.trouble)

@@ -1,4 +1,4 @@
-"""What the capabilities believe, on machines that do as the test says."""
+"""Verification of network, process and clock faults, against fake nodes."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def troubled(evidence: Evidence, words: str) -> bool:
 @pytest.mark.parametrize(
     "links", [SPLIT, ISOLATED, grudges.one_way(["n1"], ["n2", "n3"]), grudges.majorities_ring("abcde")]
 )
-def test_a_cut_takes_these_links_and_no_others(links: grudges.Links) -> None:
+def test_cut_affects_only_its_links(links: grudges.Links) -> None:
     site = Site(sorted({name for link in links for name in link} | {"n4", "n5"}))
 
     async def work(offered: Capabilities) -> None:
@@ -96,7 +96,7 @@ def test_a_killed_node_can_be_cut_off_and_healed() -> None:
     do(site, work)
 
 
-def test_a_filter_that_drops_nothing_is_no_cut() -> None:
+def test_filter_that_drops_nothing_is_ineffective() -> None:
     site = Site()
     for machine in site.machines.values():
         machine.deaf_filter = True
@@ -105,7 +105,7 @@ def test_a_filter_that_drops_nothing_is_no_cut() -> None:
     assert troubled(cut, "n3 has dropped nothing from n1")
 
 
-def test_rules_that_stay_are_named() -> None:
+def test_leftover_rules_are_reported() -> None:
     site = Site()
     site["n3"].clinging_filter = True
 
@@ -119,7 +119,7 @@ def test_rules_that_stay_are_named() -> None:
     do(site, work)
 
 
-def test_a_cut_that_broke_half_way_can_be_healed() -> None:
+def test_partial_cut_can_be_healed() -> None:
     site = Site()
     site["n5"].reachable = False
 
@@ -142,11 +142,11 @@ def test_a_cut_that_broke_half_way_can_be_healed() -> None:
         ("-N foreign\n-A INPUT -j foreign\n", []),
     ],
 )
-def test_only_chains_of_ours_are_ours(rules: str, chains: list[str]) -> None:
+def test_foreign_chains_are_ignored(rules: str, chains: list[str]) -> None:
     assert our_chains(rules) == chains
 
 
-def test_counters_of_drops() -> None:
+def test_drop_counters() -> None:
     listing = """\
 Chain raftstorm-f1 (1 references)
     pkts      bytes target     prot opt in     out     source               destination
@@ -189,7 +189,7 @@ def test_pause_and_resume() -> None:
     do(site, work)
 
 
-def test_one_that_survives_spoils_the_kill_and_hides_nothing() -> None:
+def test_surviving_process_makes_the_kill_ineffective() -> None:
     site = Site()
     site["n2"].unkillable = True
     killed = do(site, lambda offered: processes(offered).kill(["n1", "n2"]))
@@ -206,7 +206,7 @@ def test_a_server_that_ends_at_once_is_not_restarted() -> None:
 
 
 @pytest.mark.parametrize("starved_s", [0.0, 15.0])
-def test_a_server_is_not_late_while_it_gets_no_processor(starved_s: float) -> None:
+def test_cpu_starvation_extends_the_start_deadline(starved_s: float) -> None:
     site = Site()
     site["n1"].pid = None
     site["n1"].recovers_until_s, site["n1"].starved_s = 20.0, starved_s
@@ -235,7 +235,7 @@ def test_offsets_add_up_and_are_lifted_one_by_one() -> None:
     assert do(site, work) == [5.0, -55.5, -60.5, -0.001, 0.0]
 
 
-def test_a_clock_that_does_not_follow() -> None:
+def test_unchanged_clock_is_ineffective() -> None:
     site = Site()
     site["n2"].stuck_clock = True
 
@@ -265,9 +265,7 @@ def test_clocks_on_a_busy_machine() -> None:
 
 
 @pytest.mark.parametrize(("pid", "state", "shown"), [(None, "S", "gone"), (100, "T", "T")])
-def test_a_server_that_cannot_tell_its_time_proves_no_fault_but_a_lifting(
-    pid: int | None, state: str, shown: str
-) -> None:
+def test_silent_server_verifies_healing_but_not_skew(pid: int | None, state: str, shown: str) -> None:
     site = Site()
 
     async def work(offered: Capabilities) -> None:
@@ -283,7 +281,7 @@ def test_a_server_that_cannot_tell_its_time_proves_no_fault_but_a_lifting(
     do(site, work)
 
 
-def test_steps_that_are_not_proven_are_not_read() -> None:
+def test_unverified_steps_skip_reading_the_clock() -> None:
     site = Site()
     site["n1"].stuck_clock = True
     stepped = do(site, lambda offered: clocks(offered).shift("f1", {"n1": 0.002}, prove=False))

@@ -72,7 +72,7 @@ def elsewhere(node_image: str) -> Iterator[Elsewhere]:
             elsewhere.close()
 
 
-def test_nodes_are_reached_at_the_engines_machine(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
+def test_remote_engine(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
     arguments = ["run", "--cluster", "docker", "--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--rate", "60"]
     process = start(tmp_path, *arguments, "--name", name, through=elsewhere.through, environment={"DOCKER_HOST": URL})
     code, out, err = finish(process)
@@ -83,9 +83,7 @@ def test_nodes_are_reached_at_the_engines_machine(tmp_path: Path, name: str, els
         assert left(engine, name) == []
 
 
-def test_an_engine_whose_nodes_are_not_reached_is_refused_at_once(
-    tmp_path: Path, name: str, elsewhere: Elsewhere
-) -> None:
+def test_unreachable_nodes_fail_fast(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
     """Its socket is here (as one that is forwarded is), and its machine is not."""
     arguments = ["run", "--cluster", "docker", "--nodes", "1", "--name", name]
     environment = {"DOCKER_HOST": elsewhere.daemon.url}
@@ -113,7 +111,7 @@ asyncio.run(main())
 """
 
 
-def test_an_engine_behind_a_forwarder_is_refused_at_once(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
+def test_forwarded_engine_fails_fast(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
     """The address at which it is reached is not its machine's, so nothing can be published there."""
     path = elsewhere.daemon.url.removeprefix("unix://")
     forward = [*elsewhere.through, sys.executable, "-c", FORWARD, HERE, path]
@@ -130,7 +128,7 @@ def test_an_engine_behind_a_forwarder_is_refused_at_once(tmp_path: Path, name: s
         assert left(engine, name) == []
 
 
-def test_a_daemon_that_is_restarted(
+def test_daemon_restart(
     tmp_path: Path,
     name: str,
     elsewhere: Elsewhere,

@@ -1,4 +1,4 @@
-"""Whose cluster it is, and whether that process still lives."""
+"""Owner ids and their liveness check."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ def test_another_process_is_alive_until_it_is_gone() -> None:
     assert not alive(other)
 
 
-def test_a_later_process_of_the_same_pid_is_not_the_owner() -> None:
+def test_reused_pid_is_not_the_owner() -> None:
     place, pid, start = owner().split("/")
     assert not alive(f"{place}/{pid}/{int(start) + 1}")
 
 
 @pytest.mark.parametrize("written", ["", "garbage", "another-machine/1/2", "another-machine/999999999/2"])
-def test_in_doubt_it_is_alive(written: str) -> None:
+def test_unknown_owner_counts_as_alive(written: str) -> None:
     assert alive(written)

@@ -1,4 +1,4 @@
-"""What is believed of hindered packets, on machines whose agents decide as the real one does."""
+"""Verification of packet faults, against fake nodes that use the real link model."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def trouble(evidence: Evidence) -> str:
 
 
 @pytest.mark.parametrize("hindrance", HINDRANCES.values(), ids=HINDRANCES)
-def test_links_show_what_was_asked_for_and_later_that_it_is_over(hindrance: Hindrance) -> None:
+def test_injection_and_healing_are_verified(hindrance: Hindrance) -> None:
     site = Site()
     links = grudges.one_way(site.machines, site.machines)
 
@@ -99,7 +99,7 @@ def test_faults_may_be_lifted_at_once() -> None:
     do(site, work)
 
 
-def test_a_fault_that_is_not_seen_to_be_over_is_lifted_all_the_same() -> None:
+def test_fault_is_removed_even_if_healing_is_unverified() -> None:
     """The next fault does not put it back, and it is looked at again."""
     site = Site()
 
@@ -119,7 +119,7 @@ def test_a_fault_that_is_not_seen_to_be_over_is_lifted_all_the_same() -> None:
     do(site, work)
 
 
-def test_an_end_that_could_not_be_looked_at_is_not_taken_for_seen() -> None:
+def test_failed_measurement_does_not_verify_healing() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
@@ -155,7 +155,7 @@ def test_faults_on_one_link_are_lifted_in_any_order(order: tuple[str, ...]) -> N
     do(site, work)
 
 
-def test_rules_that_lead_nothing_there_are_no_fault() -> None:
+def test_rules_that_queue_nothing_are_ineffective() -> None:
     site = Site()
     site["n2"].deaf_filter = True
     begun = do(site, lambda packets: packets.disturb("f1", [THERE, BACK], HINDRANCES["loss"]))
@@ -163,7 +163,7 @@ def test_rules_that_lead_nothing_there_are_no_fault() -> None:
     assert "n2->n1" not in trouble(begun)
 
 
-def test_a_delay_that_is_too_short_is_none() -> None:
+def test_short_delay_is_ineffective() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
@@ -175,7 +175,7 @@ def test_a_delay_that_is_too_short_is_none() -> None:
     do(site, work)
 
 
-def test_corruption_that_no_checksum_shows_is_none() -> None:
+def test_corruption_needs_checksum_errors() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
@@ -186,20 +186,20 @@ def test_corruption_that_no_checksum_shows_is_none() -> None:
     do(site, work)
 
 
-def test_an_agent_that_ends_by_itself_is_noticed() -> None:
+def test_agent_crash_is_detected() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
         proven(await packets.disturb("f1", [THERE], HINDRANCES["delay"]))
         site["n2"].agent = None
-        assert "n2: the agent that hindered packets has ended by itself" in trouble(await packets.holds("f1"))
+        assert "n2: the packet agent exited unexpectedly" in trouble(await packets.holds("f1"))
         proven(await packets.calm("f1"))
         proven(await packets.verify_healed())
 
     do(site, work)
 
 
-def test_rules_that_stay_are_named() -> None:
+def test_leftover_rules_are_reported() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
@@ -212,7 +212,7 @@ def test_rules_that_stay_are_named() -> None:
     do(site, work)
 
 
-def test_links_that_are_clogged_show_nothing_of_other_faults() -> None:
+def test_clogged_links_are_not_measured() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
@@ -228,7 +228,7 @@ def test_links_that_are_clogged_show_nothing_of_other_faults() -> None:
     do(site, work)
 
 
-def test_links_that_are_cut_show_nothing_and_are_not_taken_for_lossy_ones() -> None:
+def test_cut_links_are_not_mistaken_for_lossy() -> None:
     site = Site()
     offered = capabilities(site.world, site.nodes, site)
 
@@ -249,7 +249,7 @@ def test_links_that_are_cut_show_nothing_and_are_not_taken_for_lossy_ones() -> N
     site.world.run(work())
 
 
-def test_a_link_that_loses_everything_shows_that_whatever_else_it_does() -> None:
+def test_total_loss_is_verified_alongside_other_faults() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
@@ -270,7 +270,7 @@ class Letters(Chains):
         return [name for name in names if name.startswith("raftstorm-abc-")]
 
 
-def test_chains_of_other_runs_are_none_of_ours() -> None:
+def test_chains_of_other_runs_are_ignored() -> None:
     """And ports that are spared are left alone before anything is queued."""
     site = Site()
     site.machines["n2"].queues["raftstorm-f1"] = ["10.0.0.9"]

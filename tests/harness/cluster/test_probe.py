@@ -1,4 +1,4 @@
-"""The program that looks whom a node reaches, run here: an answer that came in time counts, however late it is seen."""
+"""The reachability probe counts a timely response even if the probe itself is descheduled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports for probes: none that a kernel gives out by itself, or on which we listen."""
+"""Probe ports avoid ephemeral and listening ports."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_free_ports(given_out: list[tuple[int, int]], used: list[int], ports: tu
         assert found.first % found.size == 0
 
 
-def test_they_are_left_alone_by_rules_that_queue_packets() -> None:
+def test_queue_rules_exempt_probe_ports() -> None:
     found = free_ports([(1024, 65535)], [])
     assert found is not None
     rules = queue_rules("raftstorm-f1", ["10.0.0.2"], 7, probes=found)

@@ -1,4 +1,4 @@
-"""Where nodes are reached, by what the engine's address says and by the container that raftstorm itself is in."""
+"""The choice of the address on which nodes publish their ports."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Connections that come to nothing are closed, whatever the moment: a busy machine chooses it."""
+"""Failed SSH connections never leak a socket."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import ControlError
 
 
-def test_time_that_is_up_before_a_word_was_said(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dial, "_keep", lambda line: time.sleep(0.3))
+def test_timeout_before_the_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dial, "_enable_keepalive", lambda line: time.sleep(0.3))
     with socket.create_server(("127.0.0.1", 0)) as daemon:
         end = Endpoint("n1", *daemon.getsockname(), (generate(),), (generate(),))
         with pytest.raises(TimeoutError):
@@ -30,7 +30,7 @@ def test_time_that_is_up_before_a_word_was_said(monkeypatch: pytest.MonkeyPatch)
             assert accepted.recv(1) == b""
 
 
-def test_a_line_that_is_closed_while_it_is_dialled(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_close_while_connecting(monkeypatch: pytest.MonkeyPatch) -> None:
     dialling, closing = threading.Event(), threading.Event()
     transport = Mock(open_session=Mock(side_effect=EOFError))  # a mock's channel would have output without end
 

@@ -1,4 +1,4 @@
-"""Which keys a known_hosts file has of a host. Each outcome is that of OpenSSH's client (9.2) with the same file."""
+"""known_hosts lookups. The expected results are those of OpenSSH 9.2."""
 
 from __future__ import annotations
 
@@ -46,10 +46,10 @@ def text_of(lines: str, key: paramiko.PKey = KEY) -> str:
 
 
 @pytest.mark.parametrize(("lines", "host", "port", "known"), CASES)
-def test_as_openssh(lines: str, host: str, port: int, known: bool) -> None:
+def test_matches_openssh(lines: str, host: str, port: int, known: bool) -> None:
     assert (KEY in known_keys(text_of(lines), host, port)) is known
 
 
-def test_addresses_are_written_in_one_way() -> None:
+def test_addresses_are_normalised() -> None:
     assert known_keys(text_of("fd00::1 KEY"), "FD00:0::1", 22) == [KEY]
     assert known_keys(text_of("[fd00::1]:2222 KEY"), "FD00:0::1", 2222) == [KEY]

@@ -1,4 +1,4 @@
-"""The control line of a node that is a folder on this machine."""
+"""Commands and files on local nodes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_commands() -> None:
     asyncio.run(commands())
 
 
-def test_a_command_that_does_not_end_is_told_and_leaves_nothing() -> None:
+def test_timed_out_command_is_reported_and_killed() -> None:
     async def hangs() -> None:
         with pytest.raises(
             ControlError, match=r"Node n1 could not be controlled: `sleep 60.*` did not end within 0.2 s"

@@ -1,4 +1,4 @@
-"""Files that are sent to a node are there whole, or as they were."""
+"""Uploads replace a file completely or not at all."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from raftstorm.harness.control.receiving import receiving
 
 
 @pytest.mark.parametrize(("arrives", "there"), [(b"new!", b"new!"), (b"new", b"old"), (b"", b"old")])
-def test_a_file_of_which_a_part_arrives_is_not_taken(tmp_path: Path, arrives: bytes, there: bytes) -> None:
+def test_partial_upload_is_discarded(tmp_path: Path, arrives: bytes, there: bytes) -> None:
     """As it is when the harness is killed while it sends: nobody is left who could tell."""
     file = tmp_path / "a file's name"
     file.write_bytes(b"old")

@@ -1,4 +1,4 @@
-"""The control line, over a real SSH daemon in a container."""
+"""SSH control against a real sshd in a container."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ async def closing(control: SshControl) -> None:
         await control.run("true")
 
 
-def test_nobody_there() -> None:
+def test_unreachable_host() -> None:
     async def main() -> None:
         control = SshControl(Endpoint("n9", "127.0.0.1", 1, (generate(),), (generate(),)))
         with pytest.raises(ControlError, match=r"Node n9 could not be controlled: .*refused"):

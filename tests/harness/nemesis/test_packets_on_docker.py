@@ -178,7 +178,7 @@ async def agent_killed(site: Site) -> None:
     pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz hinder'")).split()[0]
     await site.shell(TARGET, f"kill -9 {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.01; done")
     assert min((await traffic(site, chunks=3))["trips"]) < 0.2, "the kernel lets packets pass"
-    assert "the agent that hindered packets has ended by itself" in str((await site.packets.holds("f1")).trouble)
+    assert "the packet agent exited unexpectedly" in str((await site.packets.holds("f1")).trouble)
     proven(await site.packets.calm("f1"))
 
 

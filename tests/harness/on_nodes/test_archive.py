@@ -38,4 +38,4 @@ def test_it_runs_without_anything_installed(tmp_path: Path) -> None:
 def test_it_imports_the_standard_library_and_itself(path: Path) -> None:
     modules = [module for _, module, _ in imports(path)]
     foreign = [module for module in modules if module.split(".")[0] not in sys.stdlib_module_names]
-    assert [module for module in foreign if not module.startswith("harness.on_nodes")] == []
+    assert [module for module in foreign if not module.startswith("raftstorm.harness.on_nodes")] == []

@@ -1,4 +1,4 @@
-"""What becomes of packets, and of those that are held."""
+"""The link model and the packet scheduler."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def fates(made: Channel, count: int = 1000, *, size: int = 100, apart_ns: int = 
     return [made.fate(size, number * apart_ns) for number in range(count)]
 
 
-def test_a_free_way_lets_everything_go_at_once() -> None:
+def test_unimpaired_link_delivers_immediately() -> None:
     assert fates(way(), 3) == [[Copy(0, False)], [Copy(MS, False)], [Copy(2 * MS, False)]]
 
 
 @pytest.mark.parametrize(("name", "counted"), [("loss", "lost"), ("duplicate", "duplicated"), ("corrupt", "corrupted")])
-def test_chances_are_kept_and_counted(name: str, counted: str) -> None:
+def test_probabilities_and_counters(name: str, counted: str) -> None:
     made = way(**{name: 0.3})
     arrivals = fates(made)
     seen = {
@@ -62,7 +62,7 @@ def test_slow_packets_are_overtaken() -> None:
     assert max(each - number * MS for number, each in enumerate(due)) <= 100 * MS
 
 
-def test_a_narrow_link_carries_so_much_and_drops_what_would_wait_too_long() -> None:
+def test_bandwidth_limit_drops_the_excess() -> None:
     made = way(bytes_per_s=10_000.0)
     due = [copies[0].due_ns or 0 for copies in fates(made, size=100) if copies]
     assert due[:3] == [10 * MS, 20 * MS, 30 * MS]
@@ -71,11 +71,11 @@ def test_a_narrow_link_carries_so_much_and_drops_what_would_wait_too_long() -> N
     assert made.fate(100, 5 * NS) == [Copy(5 * NS + 10 * MS, False)], "it is free again"
 
 
-def test_a_clogged_link_lets_nothing_go() -> None:
+def test_clogged_link_delivers_nothing() -> None:
     assert fates(way(clogged=True, delay_s=1.0), 2) == [[Copy(None, False)], [Copy(None, False)]]
 
 
-def test_one_bit_of_what_a_packet_carries_is_flipped() -> None:
+def test_one_payload_bit_is_flipped() -> None:
     packet = bytes([0x45, *range(1, 60)])
     for seed in range(100):
         bad = flipped(packet, Random(seed))
@@ -121,7 +121,7 @@ class Bench:
         return self.number
 
 
-def test_packets_are_let_go_when_they_are_due() -> None:
+def test_packets_are_released_when_due() -> None:
     bench = Bench()
     bench.hinder(peer={"delay_s": 0.01})
     first, second = bench.come(now_ns=0), bench.come(now_ns=5 * MS)
@@ -135,7 +135,7 @@ def test_packets_are_let_go_when_they_are_due() -> None:
     assert bench.holder.next_ns is None
 
 
-def test_lost_packets_are_dropped_copies_put_in_and_corrupt_ones_altered() -> None:
+def test_loss_duplication_and_corruption() -> None:
     bench = Bench()
     bench.hinder(peer={"loss": 1.0}, other={"duplicate": 1.0})
     assert (bench.come(), bench.kernel.dropped, bench.kernel.let_go) == (1, [1], [])
@@ -147,7 +147,7 @@ def test_lost_packets_are_dropped_copies_put_in_and_corrupt_ones_altered() -> No
     assert bench.kernel.data[2] is None, "as the kernel holds it"
 
 
-def test_what_waited_comes_in_order_when_a_link_is_unclogged() -> None:
+def test_unclogging_preserves_order() -> None:
     bench = Bench()
     bench.hinder(peer={"clogged": True}, other={"clogged": True})
     numbers = [bench.come(), bench.come(), bench.come(OTHER)]
@@ -158,7 +158,7 @@ def test_what_waited_comes_in_order_when_a_link_is_unclogged() -> None:
     assert bench.kernel.let_go == numbers
 
 
-def test_what_is_held_of_a_peer_that_is_free_again_comes_at_once_and_all_else_when_it_is_due() -> None:
+def test_healing_releases_only_that_peers_packets() -> None:
     bench = Bench()
     bench.hinder(peer={"delay_s": 5.0}, other={"delay_s": 1.0})
     first, second = bench.come(), bench.come(OTHER)

@@ -1,4 +1,4 @@
-"""What links do that several faults hinder."""
+"""Combining the impairments of several faults."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ SLOW, CLOGGED = Hindrance(slow=0.2, slow_s=1.0, delay_s=0.2), Hindrance(clogged=
          | {"bytes_per_s": 1e5, "clogged": True}),
     ],
 )  # fmt: skip
-def test_what_several_ask_for_adds_up(listed: list[Hindrance], expected: dict[str, float]) -> None:
+def test_impairments_combine(listed: list[Hindrance], expected: dict[str, float]) -> None:
     assert together(listed).as_dict() == pytest.approx(expected)
     assert together(reversed(listed)).as_dict() == pytest.approx(expected)
 
 
-def test_nothing_together_is_free() -> None:
+def test_empty_combination_is_unimpaired() -> None:
     assert together([]) is FREE

@@ -1,4 +1,4 @@
-"""Whom the kernel ends where memory runs out, and a process that takes it until another one is gone."""
+"""The program that triggers an OOM kill of the server."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def badness(size: float, added: int, limit: int) -> float:
 
 
 @given(st.integers(4, 400), st.integers(0, 40), st.floats(0, 1), st.integers(0, 400), st.integers(0, 400))
-def test_first_the_server_then_the_program_then_anybody_else(
+def test_oom_order_is_server_then_allocator(
     server_mib: int, steps: int, progress: float, other_mib: int, files_mib: int
 ) -> None:
     """Whenever memory runs out: all that there is then are these three, which fill the limit, or files did."""
@@ -88,7 +88,7 @@ def test_it_waits_until_every_thread_of_the_server_has_stopped() -> None:
             server.kill()
 
 
-def test_a_server_that_does_not_stop_is_not_waited_for_for_long() -> None:
+def test_waiting_for_the_stop_times_out() -> None:
     with subprocess.Popen(["sleep", "600"]) as server:
         try:
             began = time.monotonic()
@@ -105,7 +105,7 @@ def test_a_server_that_is_gone() -> None:
     assert status(server.pid) == {}
 
 
-def test_a_server_that_was_killed_and_waits_for_its_disk_is_as_good_as_gone() -> None:
+def test_pending_sigkill_counts_as_exited() -> None:
     said = status(os.getpid())
     assert not ended(said)
     assert ended(said | {"State": "D", "SigPnd": "0000000000000100"})

@@ -1,4 +1,4 @@
-"""What is said to the kernel's queue, and what it says. The bytes are those of linux/netfilter/nfnetlink_queue.h."""
+"""NFQUEUE messages, as defined in linux/netfilter/nfnetlink_queue.h."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from raftstorm.harness.on_nodes.packets import nfqueue
 from tests.paths import ROOT
 
 
-def test_a_packet_is_read_from_between_other_attributes_and_messages() -> None:
+def test_packet_parsing_skips_other_attributes() -> None:
     attributes = (
         nfqueue.attribute(1, struct.pack(">IHB", 258, 0x0800, 0)),
         nfqueue.attribute(9, b"hardware address"),
@@ -42,7 +42,7 @@ def test_verdicts(accept: bool, data: bytes | None, tail: str) -> None:
     assert said[20:] == bytes.fromhex(tail)
 
 
-def test_a_queue_is_bound_first_and_copies_whole_packets_last() -> None:
+def test_configuration_order() -> None:
     bodies = [request[20:] for request in nfqueue.configuration(7707)]
     assert bodies[0] == bytes.fromhex("0800010001000002")
     assert bodies[2] == bytes.fromhex("090002000000ffff02000000")

@@ -1,4 +1,4 @@
-"""What trains of pings show."""
+"""Measuring impairments with ping trains."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ PROMPT = [(number, 0.001) for number in range(10)]
         (PROMPT[:6], {"bytes_per_s": 1000.0}, True),
     ],
 )
-def test_what_is_looked_for_is_seen_or_not(
+def test_expected_effects_are_detected(
     answers: list[tuple[int, float]], hindrance: dict[str, Any], shown: bool
 ) -> None:
     assert train(answers, **hindrance).shows(LATE) == shown
@@ -61,7 +61,7 @@ def test_a_ping_is_lost_once_three_later_ones_are_answered() -> None:
     assert train([*PROMPT[:3], *PROMPT[4:7]], sent=7, loss=0.1, slow=0.1, slow_s=9.0).lost(6.1) == 0, "it may be slow"
 
 
-def test_what_is_told() -> None:
+def test_report_fields() -> None:
     assert train([(0, 0.002), (2, 0.004), (2, 0.005), (3, 0.003)], sent=4).as_dict(LATE) == {
         "shown": False,
         "sent": 4,
@@ -73,7 +73,7 @@ def test_what_is_told() -> None:
     }
 
 
-def test_nothing_at_all_for_long_is_silence() -> None:
+def test_link_without_replies_is_silent() -> None:
     assert train([], sent=20, loss=0.5).silent(LATE)
     assert not train([], sent=20, loss=0.5).silent(0.1)
     assert not train(PROMPT[:1], sent=20, loss=0.5).silent(LATE)

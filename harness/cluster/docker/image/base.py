@@ -1,4 +1,4 @@
-"""The Debian base of the node image: already present, pulled, or bootstrapped if no registry answers."""
+"""Finds, pulls or bootstraps the Debian base of the node image."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ BOOTSTRAPPED: Final = "raftstorm/base:bookworm"
 
 
 def find_base(client: docker.DockerClient, progress: Progress) -> str:
-    """The name of a base image that is present now. Raises CannotRun."""
+    """Make a base image available and return its name. Raises CannotRun."""
     for name in (PREFERRED, BOOTSTRAPPED):
         if present(client, name):
             progress(f"base image: {name}")
@@ -52,6 +52,6 @@ def _bootstrap(client: docker.DockerClient, progress: Progress) -> None:
     with bootstrapped(progress) as stream, told("import the bootstrapped base image"):
         progress(f"importing {BOOTSTRAPPED}")
         # The whole name at once: Podman ignores a separate tag.
-        answer: Any = client.api.import_image(src=stream, repository=BOOTSTRAPPED, changes=changes)
-    if "errorDetail" in str(answer):
-        raise CannotRun(f"Docker could not import the bootstrapped base image: {answer}.")
+        response: Any = client.api.import_image(src=stream, repository=BOOTSTRAPPED, changes=changes)
+    if "errorDetail" in str(response):
+        raise CannotRun(f"Docker could not import the bootstrapped base image: {response}.")

@@ -29,7 +29,7 @@ Progress = Callable[[str], object]
 
 @contextmanager
 def bootstrapped(progress: Progress) -> Iterator[IO[bytes]]:
-    """A tar stream of a minimal Debian. Raises CannotRun in one sentence."""
+    """Yield a tar stream of a minimal Debian system. Raises CannotRun."""
     check_machine()
     with tempfile.TemporaryDirectory(prefix="raftstorm-base-") as scratch:
         root = Path(scratch) / "root"
@@ -80,7 +80,7 @@ def _debootstrap(scratch: Path, root: Path, progress: Progress) -> None:
 
 
 def _unpack(package: str, scratch: Path, progress: Progress) -> Path:
-    """A Debian package's content, in a folder of its own."""
+    """Download a Debian package and return the directory into which it was extracted."""
     progress(f"downloading the package {package}")
     folder = scratch / package
     folder.mkdir()
@@ -113,16 +113,17 @@ def _run(command: Sequence[str], environment: dict[str, str], progress: Progress
             lines.append(line.strip())
             progress(lines[-1])
     if process.returncode != 0:
-        said = " / ".join(line for line in lines[-_LAST_LINES:] if line) or "it said nothing"
-        raise CannotRun(f"Bootstrapping the base image failed: `{command[0]}` ended with {process.returncode}: {said}.")
+        output = " / ".join(line for line in lines[-_LAST_LINES:] if line) or "no output"
+        raise CannotRun(
+            f"Bootstrapping the base image failed: `{command[0]}` ended with {process.returncode}: {output}."
+        )
 
 
 @contextmanager
 def _own_group(
     command: Sequence[str], environment: dict[str, str], cwd: Path | None
 ) -> Iterator[subprocess.Popen[str]]:
-    """debootstrap is a script that starts many programs. They form a process group, so that none outlives an
-    interruption."""
+    """Run a command in its own process group, so that an interrupt also kills its children."""
     with subprocess.Popen(
         command,
         env=environment,

@@ -24,20 +24,18 @@ _COLOURS: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
 def default_tag() -> str:
-    """The name of the image for this installation's node, which need not exist yet. The names of its variants with more
-    packages begin with it."""
+    """Return the tag of this installation's node image, which may not be built yet."""
     return _tag(build_context())
 
 
 def ensure(progress: Progress, client: docker.DockerClient | None = None, *, packages: Sequence[str] = ()) -> str:
-    """The name of the default image, or of its variant with these packages. It is built first if it is missing. Raises
-    CannotRun."""
+    """Build the node image with these extra packages if it is missing, and return its tag. Raises CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
     with _client(client) as engine:
         if present(engine, tag):
             return tag
-        with _one_at_a_time(progress):
+        with _build_lock(progress):
             if not present(engine, _tag(context)):  # another process may have built it while this one waited
                 _build(engine, context, _tag(context), find_base(engine, progress), progress)
             if not present(engine, tag):
@@ -46,11 +44,10 @@ def ensure(progress: Progress, client: docker.DockerClient | None = None, *, pac
 
 
 def build(progress: Progress, *, base: str | None = None, packages: Sequence[str] = ()) -> str:
-    """Builds the default image even if it exists, on `base` if that is given, and then its variant with these packages,
-    if there are any; returns the name. Layers that have not changed are not built again. Raises BadInput, CannotRun."""
+    """Rebuild the node image using the layer cache, and return its tag. Raises BadInput, CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
-    with _client(None) as client, _one_at_a_time(progress):
+    with _client(None) as client, _build_lock(progress):
         if base is not None and not present(client, base):
             raise BadInput(f"There is no image {base} here to build on: pull or import it first.")
         _build(client, context, _tag(context), base or find_base(client, progress), progress)
@@ -60,7 +57,7 @@ def build(progress: Progress, *, base: str | None = None, packages: Sequence[str
 
 
 def require(tag: str, client: docker.DockerClient | None = None) -> str:
-    """The same name, if there is such an image. Raises BadInput."""
+    """Return the tag if the image exists. Raises BadInput otherwise."""
     with _client(client) as engine:
         if present(engine, tag):
             return tag
@@ -101,19 +98,19 @@ def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: s
 
 def _follow(lines: Iterator[dict[str, Any]], progress: Progress) -> None:
     """Passes the build's output on, line by line. Raises CannotRun with the last lines if it failed."""
-    said: list[str] = []
+    output: list[str] = []
     for line in lines:
         for text in _COLOURS.sub("", str(line.get("stream", ""))).splitlines():
             if text.strip():
-                said.append(text.strip())
-                progress(said[-1])
+                output.append(text.strip())
+                progress(output[-1])
         if "error" in line:
-            last = " / ".join(said[-_LAST_LINES:])
+            last = " / ".join(output[-_LAST_LINES:])
             raise CannotRun(f"The node image could not be built: {line['error']} (after: {last}).")
 
 
 @contextmanager
-def _one_at_a_time(progress: Progress) -> Iterator[None]:
+def _build_lock(progress: Progress) -> Iterator[None]:
     """A lock between all processes of this user; the kernel releases it when its holder dies."""
     with (own_folder() / "image.lock").open("w") as file:
         try:

@@ -21,13 +21,13 @@ _HASH_DIGITS: Final = 12
 
 @dataclass(frozen=True)
 class BuildContext:
-    """Path in the build context -> content."""
+    """The files of a Docker build context, by path."""
 
     files: Mapping[str, bytes]
 
     @property
     def digest(self) -> str:
-        """The same for the same content on every machine."""
+        """A hash of the paths and contents, identical on every machine."""
         summary = sha256()
         for path, content in sorted(self.files.items()):
             summary.update(f"{path}\0{len(content)}\0".encode() + content)
@@ -38,7 +38,7 @@ class BuildContext:
 
 
 def build_context() -> BuildContext:
-    """The context of this installation. Raises CannotRun if a part of it is missing."""
+    """Assemble the node image's build context. Raises CannotRun if the installation is incomplete."""
     root = shipped_source()
     scripts = {f"{_SCRIPTS}{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
     sources = {f"node_image/{path}": content for path, content in node_files(root).items()}
@@ -48,7 +48,7 @@ def build_context() -> BuildContext:
 
 
 def variant_context(packages: Sequence[str]) -> BuildContext:
-    """The context of a variant: the node image, with more Debian packages."""
+    """Return a build context that adds Debian packages to the node image."""
     install = " ".join(sorted(packages))
     dockerfile = f"""\
 ARG BASE
@@ -63,8 +63,7 @@ RUN export DEBIAN_FRONTEND=noninteractive \\
 
 @cache
 def host_archive() -> bytes:
-    """A tar archive with everything of ours that a host needs, in the folders of `harness.cluster.layout.under`. Raises
-    CannotRun."""
+    """Return a tar archive of the scripts, sources and libraries that an SSH host needs. Raises CannotRun."""
     root = shipped_source()
     scripts = {f"tools/{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
     sources = {f"code/node_image/{path}": content for path, content in node_files(root).items()}

@@ -1,4 +1,4 @@
-"""`python -m raftstorm.harness.cluster.local.relay`: listens for every node, and does what it is told on stdin."""
+"""The relay process: accepts peer connections and reads commands from stdin."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ REFUSED: Final = "refused"
 class Relay:
     def __init__(self, begin: Begin) -> None:
         self._nodes = begin.nodes
-        self._patience = Patience()
-        self._owners = Owners(begin.folder, [seat.pid_file for seat in begin.nodes.values()])
-        self._probes = {seat.probe_address: name for name, seat in begin.nodes.items()}
-        self._measuring = {seat.measuring_address: name for name, seat in begin.nodes.items()}
+        self._send_timeout = Patience()
+        self._owners = Owners(begin.folder, [config.pid_file for config in begin.nodes.values()])
+        self._probes = {config.probe_address: name for name, config in begin.nodes.items()}
+        self._measuring = {config.measuring_address: name for name, config in begin.nodes.items()}
         self._paths = {
             (source, target): Path(Random(f"{begin.seed} {source} {target}"))
             for source in begin.nodes
@@ -38,7 +38,7 @@ class Relay:
         self._connections: dict[Connection, tuple[str, str]] = {}
         self._dialling: set[asyncio.Task[None]] = set()
         self._resetting: dict[str, asyncio.Task[None]] = {}
-        """By fault."""
+        """The task that resets connections, by fault id."""
 
     async def listen(self) -> Done:
         targets = [(node, port) for node, config in self._nodes.items() for port in config.peer_ports]
@@ -46,7 +46,7 @@ class Relay:
 
     async def _listen_for(self, node: str, target_port: int) -> int:
         def arrival() -> Side:
-            return Side(lambda side: self._arrived(side, node, target_port))
+            return Side(lambda side: self._accept(side, node, target_port))
 
         server = await asyncio.get_running_loop().create_server(arrival, HOST, 0, backlog=256)
         port: int = server.sockets[0].getsockname()[1]
@@ -55,16 +55,16 @@ class Relay:
     def obey(self, command: Command) -> Done:
         match command:
             case commands.Patience(seconds):
-                self._patience.seconds = seconds
+                self._send_timeout.seconds = seconds
             case commands.Cut(fault, links):
                 for path in self._on(links):
                     path.cut(fault)
             case commands.Heal(fault, target):
                 for path in self._to(target).values():
                     path.heal(fault)
-            case commands.Slow(fault, links, hindrance):
+            case commands.Slow(fault, links, impairment):
                 for path in self._on(links):
-                    path.hinder(fault, hindrance)
+                    path.hinder(fault, impairment)
             case commands.Reset(fault, links, every_s):
                 for path in self._on(links):
                     path.resetting.add(fault)
@@ -108,12 +108,12 @@ class Relay:
             delayed_bytes=path.delayed_bytes,
         )
 
-    def _arrived(self, dialer: Side, target: str, port: int) -> None:
+    def _accept(self, dialer: Side, target: str, port: int) -> None:
         address = dialer.address("peername")
         probing, measuring = self._probes.get(address[0]), self._measuring.get(address[0])
         source = probing or measuring or self._owners.of(address, dialer.address("sockname"))
         if source is None or (source, target) not in self._paths:
-            dialer.reset()  # no node's: whoever it is has no business here
+            dialer.reset()  # not from a node of this run
             return
 
         def dial(connection: Connection) -> None:
@@ -127,7 +127,7 @@ class Relay:
         there, back = self._paths[source, target], self._paths[target, source]
         probes, measures = probing is not None, measuring is not None
         connection = Connection(
-            dialer, there, back, dial, self._forget, patience=self._patience, probes=probes, measures=measures
+            dialer, there, back, dial, self._forget, send_timeout=self._send_timeout, probes=probes, measures=measures
         )
         self._connections[connection] = (source, target)
         connection.start()
@@ -176,12 +176,12 @@ async def main() -> None:
         await loop.create_future()
 
 
-def _take_all_files() -> None:
-    """What dials into a cut stays open until it is healed."""
+def _raise_file_limit() -> None:
+    """Raise the open file limit, because connections pile up behind a cut."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 if __name__ == "__main__":
-    _take_all_files()
+    _raise_file_limit()
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""What the harness says to the relay, and is answered: one JSON object a line, over the relay's stdin and stdout."""
+"""The JSON-lines protocol between the harness and the relay."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from raftstorm.harness.on_nodes.hindrance import Hindrance
 
 
 class Seat(msgspec.Struct, kw_only=True):
-    """One node. `peer_port`: where on 127.0.0.1 its server listens for its peers; `pid_file`: what says which process
-    that is; `probe_address`, `measuring_address`: where its probes come from, and what it sends to measure links."""
+    """A node's listening ports, its pid file, and the source addresses of its probes and measurements."""
 
     peer_ports: list[int]
     pid_file: str
@@ -19,8 +18,7 @@ class Seat(msgspec.Struct, kw_only=True):
 
 
 class Begin(msgspec.Struct, tag=True):
-    """The first of all. Answered by the ports on which others reach the nodes. `stay`: whether the relay outlives the
-    harness."""
+    """The first command. With `stay`, the relay outlives the harness."""
 
     folder: str
     nodes: dict[str, Seat]
@@ -29,11 +27,11 @@ class Begin(msgspec.Struct, tag=True):
 
 
 Pairs = list[tuple[str, str]]
-"""Links: from, to."""
+"""Links as (source, target) pairs."""
 
 
 class Patience(msgspec.Struct, tag=True):
-    """After how long the nodes' TCP gives up sending what nobody acknowledges, on connections that they dial."""
+    """Sets the emulated TCP_USER_TIMEOUT of the connections that nodes open."""
 
     seconds: float
 
@@ -44,7 +42,7 @@ class Cut(msgspec.Struct, tag=True):
 
 
 class Heal(msgspec.Struct, tag=True):
-    """The paths to this node."""
+    """Removes a fault's cuts from the paths to one node."""
 
     fault: str
     target: str
@@ -53,11 +51,11 @@ class Heal(msgspec.Struct, tag=True):
 class Slow(msgspec.Struct, tag=True):
     fault: str
     links: Pairs
-    hindrance: Hindrance
+    impairment: Hindrance
 
 
 class Reset(msgspec.Struct, tag=True):
-    """Connections that the first of a pair has dialled to the second: at once, and every so many seconds."""
+    """Resets the connections on these links, immediately and then periodically."""
 
     fault: str
     links: Pairs
@@ -65,13 +63,13 @@ class Reset(msgspec.Struct, tag=True):
 
 
 class Calm(msgspec.Struct, tag=True):
-    """Nothing is hindered or reset any more because of this fault."""
+    """Ends a fault's impairments and resets."""
 
     fault: str
 
 
 class Look(msgspec.Struct, tag=True):
-    """At the paths to this node, or all."""
+    """Requests the state of the paths to one node, or of all paths."""
 
     target: str | None = None
 
@@ -83,9 +81,9 @@ class PathState(msgspec.Struct, kw_only=True):
     hindrances: dict[str, Hindrance]
     connections: int
     resets: int
-    """Connections on it that the relay has reset."""
+    """The number of connections that the relay has reset on this path."""
     resetting: list[str]
-    """The faults that want it to."""
+    """The ids of the active reset faults."""
     passed_bytes: int
     delayed_bytes: int
 
@@ -94,14 +92,14 @@ Command = Patience | Cut | Heal | Slow | Reset | Calm | Look
 
 
 class Request(msgspec.Struct):
-    """One line. `number`: the answer's too."""
+    """A command, with a number that the response echoes."""
 
     number: int
     command: Command | Begin
 
 
 class Done(msgspec.Struct):
-    """Every answer. `ports`: to Begin; `paths`: to Look."""
+    """The reply to any command. `ports` maps peer ports to relay ports, and is set only at startup."""
 
     ports: dict[int, int] = {}
     paths: list[PathState] = []

@@ -1,11 +1,8 @@
-"""One connection between two nodes, through the relay: two sockets, and a flow each way.
+"""A relayed connection: two sockets, with a flow in each direction.
 
-Everything that a node does to a connection takes its turn in one queue, dialling, ending and resetting it included. So
-the other node hears of nothing that the path keeps from it.
-
-Here the relay acknowledges what a node sends, where on a real link nobody would. So it is the relay that gives up for
-the sender, when its TCP would: what was held is lost then, its own end is reset, and the other one when the path is
-free.
+Connects, data, closes and resets share one queue, so nothing gets past a cut. The relay acknowledges data that a real
+partition would drop, so it must also emulate the sender's timeout: it discards the queue, resets the sender, and resets
+the receiver once the path reopens.
 """
 
 from __future__ import annotations
@@ -23,9 +20,9 @@ from typing import Final, cast
 from raftstorm.harness.cluster.local.relay.paths import Path, now
 
 LINUX_GIVES_UP_S: Final = 924.6
-"""After so long TCP gives up sending what nobody acknowledges, where no socket says otherwise (tcp_retries2)."""
+"""The default time for which Linux retransmits unacknowledged data (tcp_retries2)."""
 MOST_QUEUED_BYTES: Final = 1 << 20
-"""In one flow. Beyond that the sender has to wait, as it would for a peer that does not read."""
+"""The buffer limit per flow, beyond which the sender sees backpressure."""
 
 
 ANSWER: Final = b"all came"
@@ -34,7 +31,7 @@ ANSWER: Final = b"all came"
 class Sign(Enum):
     DIAL = "dial"
     END = "end"
-    """Its sender says no more."""
+    """The sender has closed its half of the connection."""
     RESET = "reset"
 
 
@@ -43,39 +40,39 @@ Item = bytes | Sign
 
 @dataclass
 class Patience:
-    """`seconds`: after which a sender gives up."""
+    """The time after which a sender abandons unacknowledged data."""
 
     seconds: float = LINUX_GIVES_UP_S
 
 
 class Side(asyncio.Protocol):
-    """One of a connection's two sockets. `flow`: what takes up all that comes in here."""
+    """One of a connection's two sockets. Incoming data goes to `flow`."""
 
     flow: Flow | None = None
 
     def __init__(self, arrived: Callable[[Side], None] | None = None) -> None:
-        """`arrived`: called when there is a connection, for one that was accepted."""
+        """`arrived` is called once the connection has been accepted."""
         self._arrived = arrived
         self.transport: asyncio.Transport | None = None
         self._lost = False
 
     def address(self, of: str) -> tuple[str, int]:
-        """`of`: "sockname" or "peername"; as it was when the connection came, for it may be gone already."""
+        """Return the cached "sockname" or "peername", which remains available after a disconnect."""
         assert self.transport is not None
         return cast(tuple[str, int], self.transport.get_extra_info(of))
 
     def _set(self, level: int, option: int, value: int | bytes) -> None:
         assert self.transport is not None
-        with suppress(OSError):  # it is gone, which comes as connection_lost
+        with suppress(OSError):  # connection_lost reports a closed socket
             self.transport.get_extra_info("socket").setsockopt(level, option, value)
 
     @property
     def ready(self) -> bool:
-        """Whether there is somebody to send to."""
+        """True once the socket is connected."""
         return self.transport is not None
 
     def send(self, item: Item) -> None:
-        """Nothing, where the socket is closed."""
+        """Deliver an item, unless the socket is closed."""
         if self.transport is None or self.transport.is_closing():
             return
         if item is Sign.END:
@@ -87,7 +84,7 @@ class Side(asyncio.Protocol):
             self.transport.write(item)
 
     def reset(self) -> None:
-        """The peer gets a reset, where `close` would end the connection in order."""
+        """Abort the connection with a TCP reset."""
         if self.transport is not None and not self._lost:
             self._set(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self.transport.abort()
@@ -132,7 +129,7 @@ class Side(asyncio.Protocol):
 
 
 class Measuring(Side):
-    """In the place of a server: takes everything, and answers when all has come."""
+    """Stands in for the server during a measurement: discards the data and replies at end of stream."""
 
     ready = True
 
@@ -143,22 +140,22 @@ class Measuring(Side):
 
 
 class Flow:
-    """From one side to the other, as the path allows. `back`: the connection's other flow."""
+    """One direction of a connection. `back` is the opposite flow."""
 
     back: Flow
 
-    def __init__(self, path: Path, source: Side, sink: Side, connection: Connection, patience: Patience) -> None:
+    def __init__(self, path: Path, source: Side, sink: Side, connection: Connection, send_timeout: Patience) -> None:
         self._path = path
-        self._patience = patience
+        self._send_timeout = send_timeout
         self._probes = connection.probes
         self._source = source
         self._sink = sink
         self._connection = connection
         self._queue: deque[tuple[float, Item]] = deque()
         self._queued_bytes = 0
-        self._giving_up: asyncio.TimerHandle | None = None
-        """Runs as long as the path keeps something back."""
-        self._given_up = False
+        self._timeout_timer: asyncio.TimerHandle | None = None
+        """The sender's timeout, which runs while the path holds data."""
+        self._timed_out = False
         self._slow_sink = False
         self._reading = True
         self._timer: asyncio.TimerHandle | None = None
@@ -166,7 +163,7 @@ class Flow:
         path.waiting.add(self.pump)
 
     def put(self, item: Item) -> None:
-        if self.ended or self._given_up:
+        if self.ended or self._timed_out:
             return
         size = len(item) if isinstance(item, bytes) else 0
         if self._path.cuts:
@@ -180,10 +177,10 @@ class Flow:
 
     def set_slow_sink(self, slow: bool) -> None:
         self._slow_sink = slow
-        self._steer_source()
+        self._apply_backpressure()
 
     def pump(self) -> None:
-        """All that is due goes on. Also called when something changes that is in the way."""
+        """Deliver all items that are due. Also called whenever the path changes."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -197,7 +194,7 @@ class Flow:
             self._queue.popleft()
             self._deliver(item)
         self._watch_held()
-        self._steer_source()
+        self._apply_backpressure()
 
     def _is_open(self) -> bool:
         return not self._path.cuts if self._probes else self._path.open
@@ -206,27 +203,27 @@ class Flow:
         self.ended = True
         self._path.waiting.discard(self.pump)
         self._queue.clear()
-        for timer in (self._timer, self._giving_up):
+        for timer in (self._timer, self._timeout_timer):
             if timer is not None:
                 timer.cancel()
 
     def _watch_held(self) -> None:
-        held = bool(self._queue) and not self._is_open() and not self.ended and not self._given_up
-        if held and self._giving_up is None:
-            self._giving_up = asyncio.get_running_loop().call_later(self._patience.seconds, self._give_up)
-        elif not held and self._giving_up is not None:
-            self._giving_up.cancel()
-            self._giving_up = None
+        held = bool(self._queue) and not self._is_open() and not self.ended and not self._timed_out
+        if held and self._timeout_timer is None:
+            self._timeout_timer = asyncio.get_running_loop().call_later(self._send_timeout.seconds, self._time_out)
+        elif not held and self._timeout_timer is not None:
+            self._timeout_timer.cancel()
+            self._timeout_timer = None
 
-    def _give_up(self) -> None:
+    def _time_out(self) -> None:
         dialled = all(item is not Sign.DIAL for _, item in self._queue)
-        self._given_up = True
+        self._timed_out = True
         self._queue.clear()
         self._queued_bytes = 0
         self._source.reset()
         if dialled:
             self._queue.append((now(), Sign.RESET))
-        else:  # nobody else has heard of it
+        else:  # the target never saw the connection
             self._connection.close()
 
     def _deliver(self, item: Item) -> None:
@@ -241,7 +238,7 @@ class Flow:
             self.ended = True
             self._connection.flow_ended(item)
 
-    def _steer_source(self) -> None:
+    def _apply_backpressure(self) -> None:
         reading = not self._slow_sink and self._queued_bytes < MOST_QUEUED_BYTES
         if reading != self._reading and not self.ended:
             self._reading = reading
@@ -249,10 +246,10 @@ class Flow:
 
 
 class Connection:
-    """Between `dialer`, the side that is there, and `target`, which is dialled by `dial` when the path lets it.
-    `probes`: it asks whether it gets through, and nothing but cuts is in its way: a slow link is none that is cut.
-    `measures`: it is the harness's own as well, and shows how slow the paths are. `patience`: the dialler's, where it
-    is a node."""
+    """Relays between `dialer` and `target`, calling `dial` once the path is open.
+
+    `probes` marks a reachability probe, which only cuts affect. `measures` marks a latency measurement.
+    """
 
     def __init__(
         self,
@@ -262,7 +259,7 @@ class Connection:
         dial: Callable[[Connection], None],
         closed: Callable[[Connection], None],
         *,
-        patience: Patience,
+        send_timeout: Patience,
         probes: bool,
         measures: bool,
     ) -> None:
@@ -270,8 +267,8 @@ class Connection:
         self.measures = measures
         self.dialer = dialer
         self.target = Side()
-        patience = Patience() if probes or measures else patience
-        self.there = Flow(there, dialer, self.target, self, patience)
+        send_timeout = Patience() if probes or measures else send_timeout
+        self.there = Flow(there, dialer, self.target, self, send_timeout)
         self.back = Flow(back, self.target, dialer, self, Patience())
         self.there.back, self.back.back = self.back, self.there
         self._dial = dial
@@ -286,7 +283,7 @@ class Connection:
         self._dial(self)
 
     def measure(self) -> None:
-        """Instead of a server there is one that measures."""
+        """Replace the target with a measurement sink."""
         measuring = Measuring()
         measuring.flow = self.back
         self.target = measuring
@@ -297,7 +294,7 @@ class Connection:
             self.close()
 
     def reset(self) -> None:
-        """Both sides hear of it at once, whatever the paths are like."""
+        """Reset both ends immediately, even across a cut."""
         self.dialer.reset()
         self.target.reset()
         self.close()

@@ -1,5 +1,4 @@
-"""Who is at the other end of a connection on this machine: the kernel tells the inode of its socket, and the open files
-of the run's processes tell whose that is."""
+"""Finds the node that owns a local socket, by matching its inode against the open files of the run's processes."""
 
 from __future__ import annotations
 
@@ -16,29 +15,27 @@ from raftstorm.harness.cluster.local.marks import look, marked
 Address = tuple[str, int]
 
 _SOCK_DIAG: Final = 4
-"""NETLINK_SOCK_DIAG: asks the kernel for one socket. Its table of all, in /proc, takes a hundred times as long."""
+"""NETLINK_SOCK_DIAG looks up one socket, a hundred times faster than scanning /proc/net/tcp."""
 _BY_FAMILY: Final = 20
 _REQUEST: Final = struct.Struct("=IHHII BBBBI HH16s16sIII")
 """struct nlmsghdr, then struct inet_diag_req_v2; the ports, which are big-endian, come swapped into it."""
 _ANY_STATE: Final = 0xFFFFFFFF
 _NO_COOKIE: Final = 0xFFFFFFFF
 _INODE_AT: Final = 16 + 4 + 48 + 4 * 4
-"""In the answer: behind nlmsghdr, and in struct inet_diag_msg behind its id and four counters."""
+"""The inode's offset in the response: after nlmsghdr, the socket id and four counters."""
 _TABLE: Final = "/proc/net/tcp"
 _INODE_COLUMN: Final = 9
 
 
 class Owners:
-    """The processes of one run, as far as they have been met. `pid_files`: where their servers' pids stand, which are
-    looked at first."""
+    """Maps sockets to nodes. The servers named in `pid_files` are searched first."""
 
     def __init__(self, folder: str, pid_files: Collection[str]) -> None:
         self._folder = folder
         self._pid_files = pid_files
 
     def of(self, dialer: Address, listener: Address) -> str | None:
-        """The node whose process has the socket that is bound to `dialer` and connected to `listener`. None: it is no
-        node's, or gone again."""
+        """Return the node that is connected from `dialer` to `listener`, or None."""
         inode = inode_of(dialer, listener)
         return self._holder(inode) if inode else None
 
@@ -67,14 +64,14 @@ def _holds(pid: int, inode: int) -> bool:
 
 
 def inode_of(local: Address, remote: Address) -> int | None:
-    """Of the socket that is bound to one and connected to the other. None: there is none."""
+    """Return the inode of the socket with these endpoints, or None."""
     with suppress(OSError):
-        return _asked(local, remote)
-    return _looked_up(local, remote)
+        return _inode_from_netlink(local, remote)
+    return _inode_from_proc(local, remote)
 
 
-def _asked(local: Address, remote: Address) -> int | None:
-    """Raises OSError where the kernel does not answer such questions."""
+def _inode_from_netlink(local: Address, remote: Address) -> int | None:
+    """Look up an inode over netlink. Raises OSError if the kernel does not support that."""
     request = _REQUEST.pack(
         *(_REQUEST.size, _BY_FAMILY, 1, 0, 0),
         *(socket.AF_INET, socket.IPPROTO_TCP, 0, 0, _ANY_STATE),
@@ -82,29 +79,29 @@ def _asked(local: Address, remote: Address) -> int | None:
         *(socket.inet_aton(local[0]), socket.inet_aton(remote[0])),
         *(0, _NO_COOKIE, _NO_COOKIE),
     )
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _SOCK_DIAG) as line:
-        line.settimeout(1.0)
-        line.sendto(request, (0, 0))
-        answer = line.recv(1 << 12)
-    [kind] = struct.unpack_from("=H", answer, 4)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _SOCK_DIAG) as netlink:
+        netlink.settimeout(1.0)
+        netlink.sendto(request, (0, 0))
+        response = netlink.recv(1 << 12)
+    [kind] = struct.unpack_from("=H", response, 4)
     if kind == _BY_FAMILY:
-        [inode] = struct.unpack_from("=I", answer, _INODE_AT)
+        [inode] = struct.unpack_from("=I", response, _INODE_AT)
         return int(inode)
-    [error] = struct.unpack_from("=i", answer, 16)
+    [error] = struct.unpack_from("=i", response, 16)
     if -error == errno.ENOENT:
         return None
     raise OSError(-error, os.strerror(-error))
 
 
-def _looked_up(local: Address, remote: Address) -> int | None:
-    wanted = f" {_written(local)} {_written(remote)} "
+def _inode_from_proc(local: Address, remote: Address) -> int | None:
+    wanted = f" {_proc_format(local)} {_proc_format(remote)} "
     with open(_TABLE, encoding="ascii") as table:
         row = next((row for row in table if wanted in row), None)
     return int(row.split()[_INODE_COLUMN]) if row is not None else None
 
 
-def _written(address: Address) -> str:
-    """As the table has it: the number in this machine's order of bytes."""
+def _proc_format(address: Address) -> str:
+    """Format an address as in /proc/net/tcp, in host byte order."""
     host, port = address
     [number] = struct.unpack("=I", socket.inet_aton(host))
     return f"{number:08X}:{port:04X}"

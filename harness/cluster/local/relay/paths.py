@@ -1,4 +1,4 @@
-"""Paths: one for each direction between two nodes, with what faults do to it just now."""
+"""The fault state of each direction between two nodes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ now: Final = time.monotonic
 
 
 class Held(msgspec.Struct):
-    """What a cut has held up on one path. Bytes that the kernel still keeps from the relay are not counted."""
+    """The traffic that a cut has held on one path, excluding data still in kernel buffers."""
 
     dials: int = 0
     bytes: int = 0
@@ -24,8 +24,7 @@ class Held(msgspec.Struct):
 
 @dataclass
 class Path:
-    """`cuts`, `hindrances`: by fault; of a hindrance, only what streams of bytes can have. Flows add themselves to
-    `waiting`, to hear of changes."""
+    """One direction between two nodes. Faults are keyed by id, and `waiting` callbacks run on every change."""
 
     random: Random
     cuts: dict[str, Held] = field(default_factory=dict)
@@ -33,13 +32,13 @@ class Path:
     waiting: set[Callable[[], None]] = field(default_factory=set)
     passed_bytes: int = 0
     resets: int = 0
-    """Connections on it that were reset because faults wanted it."""
+    """The number of connections that faults have reset."""
     resetting: set[str] = field(default_factory=set)
-    """Those faults."""
+    """The ids of the active reset faults."""
     delayed_bytes: int = 0
-    """Those that hindrances have kept waiting."""
+    """The number of bytes that impairments have delayed."""
     _free_at: float = 0.0
-    """When the last byte that was taken has left a path that is narrow."""
+    """The time at which a bandwidth-limited path finishes sending its backlog."""
 
     @property
     def open(self) -> bool:
@@ -53,8 +52,8 @@ class Path:
         self.cuts.pop(fault, None)
         self._changed()
 
-    def hinder(self, fault: str, hindrance: Hindrance) -> None:
-        self.hindrances[fault] = hindrance
+    def hinder(self, fault: str, impairment: Hindrance) -> None:
+        self.hindrances[fault] = impairment
         self._changed()
 
     def calm(self, fault: str) -> None:
@@ -62,15 +61,15 @@ class Path:
         self._changed()
 
     def arrives_at(self, size: int) -> float:
-        """When so many bytes that set out now are there, whatever happens to the path meanwhile."""
+        """Return the arrival time of `size` bytes sent now. Later changes to the path do not affect it."""
         at = now()
         if not self.hindrances:
             return at
-        hindrance = together(self.hindrances.values())
-        if hindrance.bytes_per_s:
-            at = self._free_at = max(at, self._free_at) + size / hindrance.bytes_per_s
+        impairment = together(self.hindrances.values())
+        if impairment.bytes_per_s:
+            at = self._free_at = max(at, self._free_at) + size / impairment.bytes_per_s
         self.delayed_bytes += size
-        return at + max(0.0, hindrance.delay_s + hindrance.jitter_s * self.random.uniform(-1.0, 1.0))
+        return at + max(0.0, impairment.delay_s + impairment.jitter_s * self.random.uniform(-1.0, 1.0))
 
     def hold(self, size: int, *, dial: bool) -> None:
         for held in self.cuts.values():

@@ -1,4 +1,4 @@
-"""What is said of experiments on hosts before any of them is touched, and of hosts that do not answer."""
+"""Option errors of the SSH backend, and unreachable hosts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def write(text: str = "", count: int = 3) -> None:
     Path("hosts.toml").write_text("\n".join(['key = "id"', text, *hosts]))
 
 
-def test_nodes_are_the_hosts_or_the_first_of_them() -> None:
+def test_nodes_option_selects_the_first_hosts() -> None:
     write()
     for options, names in (({}, ["h1", "h2", "h3"]), ({"nodes": 2}, ["h1", "h2"])):
         plan = read_plan({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": "all"}, options)
@@ -35,7 +35,7 @@ def test_nodes_are_the_hosts_or_the_first_of_them() -> None:
         assert {"clock", "kill", "membership", "partition", "pause"} <= set(plan.experiment.nemesis)
 
 
-def test_without_root_all_is_all_but_partitions_and_packets() -> None:
+def test_all_omits_network_faults_without_root() -> None:
     write('user = "ann"')
     options = {"cluster": "ssh", "inventory": "hosts.toml", "nemesis": "all"}
     without = set(build_experiment(options).nemesis)
@@ -72,7 +72,7 @@ def test_bad_input(arguments: list[str], sentence: str, capsys: pytest.CaptureFi
 
 
 @pytest.mark.parametrize("kind", ["partition", "packets"])
-def test_packet_filters_take_root(kind: str) -> None:
+def test_network_faults_need_root(kind: str) -> None:
     write('user = "ann"')
     sentence = (
         f"--cluster ssh cannot do {kind} faults: packet filters require root, and h1 is given neither the user root"
@@ -81,7 +81,7 @@ def test_packet_filters_take_root(kind: str) -> None:
         build_experiment({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
 
 
-def test_traffic_takes_root() -> None:
+def test_tcpdump_needs_root() -> None:
     write('user = "ann"')
     options = {"cluster": "ssh", "inventory": "hosts.toml", "tcpdump": True}
     with pytest.raises(
@@ -105,7 +105,7 @@ def test_keys_come_from_an_agent_or_from_the_inventory(
     )
 
 
-def test_clean_goes_to_every_host(capsys: pytest.CaptureFixture[str]) -> None:
+def test_clean_visits_every_host(capsys: pytest.CaptureFixture[str]) -> None:
     write()
     assert command("clean", "--inventory", "hosts.toml") == 3
     said = capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""What a host lacks, in one sentence."""
+"""Preflight checks of SSH hosts."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def examined(out: str, there: Host, *, packet_filter: bool = True) -> str:
     return base_of(facts, there)
 
 
-def test_a_host_that_has_all() -> None:
+def test_complete_host_passes() -> None:
     assert examined(printed(), host()) == BASE_OF_ROOT
     assert examined(printed(python="3.14"), host(folder="/srv/storm")) == "/srv/storm"
     assert examined(printed(), host("ann", "sudo")) == BASE_OF_ROOT
@@ -71,17 +71,17 @@ def test_a_host_that_has_all() -> None:
 @pytest.mark.parametrize(
     ("out", "there", "sentence"),
     [
-        (printed(TOOLS[:-3]), host(), "cannot take a node: it lacks iptables, iptables-restore, python3-msgpack."),
+        (printed(TOOLS[:-3]), host(), "cannot run a node: it lacks iptables, iptables-restore, python3-msgpack."),
         (printed(python="3.9"), host(), "it needs python3 3.11 or newer, and has 3.9."),
         (printed(python=""), host(), "it needs python3 3.11 or newer, and has none."),
         (printed(kernel="Darwin"), host(), "it runs Darwin, and faults need Linux."),
         (printed(machine="riscv64"), host(), "it is a riscv64, and the libfaketime of this installation is for"),
         (printed(uid="1000"), host("ann", "sudo"), "root by sudo of ann is not root there (uid 1000)."),
         (printed(python="3.9", uid="7"), host(), "root is not root there (uid 7); it needs python3 3.11 or newer"),
-        (printed(uid="1000", home="/home/an n"), host("ann"), "give a 'folder' in the inventory."),
+        (printed(uid="1000", home="/home/an n"), host("ann"), "set a 'folder' in the inventory."),
     ],
 )
-def test_what_is_missing_is_told_at_once(out: str, there: Host, sentence: str) -> None:
+def test_all_missing_prerequisites_are_reported(out: str, there: Host, sentence: str) -> None:
     with pytest.raises(CannotRun) as caught:
         examined(out, there)
     assert sentence in str(caught.value)

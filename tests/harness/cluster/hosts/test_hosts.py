@@ -1,4 +1,4 @@
-"""Runs' clusters on hosts: up and down with nothing left, whose a host is, what is refused, and what is not touched."""
+"""The SSH backend: lifecycle, claims, errors and cleanup."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_up_and_down_leaves_nothing(machines: Hosts, name: str, user: str, needs
     assert machines.changes(before) == []
 
 
-def test_partitions_take_chains_of_the_run_and_nothing_else(machines: Hosts, name: str) -> None:
+def test_partitions_use_only_the_runs_chains(machines: Hosts, name: str) -> None:
     """Somebody's own rules stay, even where they look like ours; the control line and clients are not cut."""
     machine = machines.machines[0]
     machine.run("iptables -N raftstorm-f1; iptables -A INPUT -s 192.0.2.1 -j DROP; iptables -A INPUT -j raftstorm-f1")
@@ -134,9 +134,7 @@ def test_a_host_takes_one_run_at_a_time(machines: Hosts, name: str) -> None:
     async def main() -> None:
         async with up(path, name) as cluster:
             await start(cluster)
-            refused = (
-                rf"Host h1 \(127\.0\.0\.1\) is in use by the run {name} of \S+@\S+, since .*: wait for its end, or"
-            )
+            refused = rf"Host h1 \(127\.0\.0\.1\) is in use by the run {name} of \S+@\S+, since .*: wait for it, or"
             with pytest.raises(CannotRun, match=refused):
                 async with up(path, f"{name}-2"):
                     pass
@@ -148,7 +146,9 @@ def test_a_host_takes_one_run_at_a_time(machines: Hosts, name: str) -> None:
 
 
 @pytest.mark.parametrize("keep", [False, True])
-def test_what_a_dead_harness_left(machines: Hosts, name: str, keep: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leftovers_of_a_dead_harness_are_removed(
+    machines: Hosts, name: str, keep: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The next run removes it, but for what is to be kept; `raftstorm clean` both."""
     path, before = machines.inventory(), machines.states()
     said: list[str] = []
@@ -180,7 +180,7 @@ def test_what_a_dead_harness_left(machines: Hosts, name: str, keep: bool, monkey
     assert machines.changes(before) == []
 
 
-def test_what_a_dead_harness_had_under_way_is_ended_too(machines: Hosts, name: str) -> None:
+def test_running_commands_of_a_dead_harness_are_killed(machines: Hosts, name: str) -> None:
     """Else it would go on after everything was removed, and leave something."""
     path, before, machine = machines.inventory(user=SUDOER), machines.states(), machines.machines[0]
 
@@ -210,7 +210,7 @@ def test_another_host_key_is_refused(machines: Hosts, name: str) -> None:
         asyncio.run(HostsCluster(name, read_inventory(str(path))).up())
 
 
-def test_a_user_that_is_not_admitted(machines: Hosts, name: str) -> None:
+def test_rejected_login(machines: Hosts, name: str) -> None:
     path = machines.inventory(user="stranger", name="stranger.toml")
     with pytest.raises(
         ControlError, match=r"Authentication failed: 127\.0\.0\.1 port \d+ does not accept our key for str"
@@ -225,23 +225,23 @@ def test_a_user_that_is_not_admitted(machines: Hosts, name: str) -> None:
             "mv /usr/sbin/iptables /usr/sbin/iptables-restore /opt",
             "mv /opt/iptables /opt/iptables-restore /usr/sbin",
             {"needs": NETWORK},
-            "Host h2 (127.0.0.1) cannot take a node: it lacks iptables, iptables-restore.",
+            "Host h2 (127.0.0.1) cannot run a node: it lacks iptables, iptables-restore.",
         ),
         (
             "true",
             "true",
             {"demands": {"python3-lacking": "test $(hostname) = h1"}},
-            "Host h2 (127.0.0.1) cannot take a node: it lacks python3-lacking.",
+            "Host h2 (127.0.0.1) cannot run a node: it lacks python3-lacking.",
         ),
         (
             "setsid python3 -m http.server 7000 > /dev/null 2>&1 & until ss -ltn | grep -q :7000; do :; done",
             "pkill -f '[h]ttp.server'",
             {},
-            "Host h2 (127.0.0.1) already has a program that listens on port 7000: end it, or give another",
+            "Host h2 (127.0.0.1) already has a program that listens on port 7000: stop it, or set another",
         ),
     ],
 )
-def test_what_stands_in_the_way_is_told_and_nothing_is_left(
+def test_setup_errors_are_reported_and_cleaned_up(
     machines: Hosts, name: str, before: str, after: str, options: dict[str, object], sentence: str
 ) -> None:
     machine, state = machines.machines[1], machines.states()
@@ -267,7 +267,7 @@ def test_hosts_that_do_not_reach_each_other(machines: Hosts, name: str) -> None:
     assert machines.changes(before) == []
 
 
-def test_cancelled_on_the_way_up(machines: Hosts, name: str) -> None:
+def test_cancelled_during_startup(machines: Hosts, name: str) -> None:
     before = machines.states()
 
     async def main() -> None:
@@ -283,7 +283,7 @@ def test_cancelled_on_the_way_up(machines: Hosts, name: str) -> None:
     assert machines.changes(before) == []
 
 
-def test_packets_are_hindered_by_rules_and_an_agent_of_the_run(machines: Hosts, name: str) -> None:
+def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) -> None:
     """Which are gone with it, whether the fault was lifted or not; somebody's own rules stay. A run's name may be long,
     though a socket's path may not."""
     machine = machines.machines[0]
@@ -343,7 +343,7 @@ def ssh_agent(folder: Path) -> Iterator[str]:
 
 
 @pytest.mark.skipif(shutil.which("ssh-agent") is None, reason="there is no ssh-agent here")
-def test_keys_of_an_agent(machines: Hosts, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ssh_agent_keys(machines: Hosts, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = machines.inventory(name="agent.toml", key=None)
 
     async def main() -> None:

@@ -1,4 +1,4 @@
-"""What an inventory says, and what is said where it cannot work: one sentence, with the place."""
+"""Inventory parsing and its error messages."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_defaults(tmp_path: Path) -> None:
     assert (host.host_keys, host.client_key, host.folder) == ((HOST_KEY,), None, None)
 
 
-def test_what_stands_before_the_hosts_holds_for_all_and_a_host_may_differ(tmp_path: Path) -> None:
+def test_hosts_override_top_level_settings(tmp_path: Path) -> None:
     (tmp_path / "id").write_text(private_text(CLIENT_KEY))
     shared = 'user = "raft"\nkey = "id"\nbecome = "sudo"\nport = 2222\nknown-hosts = "known"\nfolder = "/srv/storm"\n'
     (tmp_path / "known").write_text(f"[10.0.0.1]:2222 {public_text(HOST_KEY)}\n10.0.0.2 {public_text(HOST_KEY)}\n")
@@ -102,7 +102,7 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
     ("text", "sentence"),
     [
         ("host = = 1", "is not TOML: "),
-        ("", "names no hosts: it takes a [[host]] table"),
+        ("", "names no hosts: add a [[host]] table"),
         ('[host]\nname = "n1"', "write [[host]], with two brackets, above each host."),
         (f'usr = "ann"\n{N1}', "has no 'usr': did you mean 'user'?"),
         (f"{N1}{PINNED}adress = 1", "at [[host]] 1 (line 1): a host has no 'adress': did you mean 'address'?"),
@@ -134,7 +134,7 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
         (f'{N1}{PINNED}{N2}{PINNED}client-address = "10.0.0.1:8000"', "it has the same client address as [[host]] 1"),
     ],
 )
-def test_what_cannot_work(tmp_path: Path, text: str, sentence: str) -> None:
+def test_invalid_inventories(tmp_path: Path, text: str, sentence: str) -> None:
     with pytest.raises(BadInput) as caught:
         read(tmp_path, text)
     said = str(caught.value)
@@ -143,7 +143,7 @@ def test_what_cannot_work(tmp_path: Path, text: str, sentence: str) -> None:
     assert len(said.splitlines()) == 1
 
 
-def test_known_hosts_are_those_of_the_machine_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_system_known_hosts_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path / "nobody"))
     monkeypatch.setattr(keys, "FURTHER", (str(tmp_path / "ssh_known_hosts"),))
     (tmp_path / "ssh_known_hosts").write_text(f"10.0.0.1 {public_text(HOST_KEY)}\n")
@@ -160,7 +160,7 @@ def test_a_key_with_a_passphrase(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["id2", "id2.pub"])
-def test_a_key_that_an_agent_has_is_known_by_its_public_half(tmp_path: Path, name: str) -> None:
+def test_public_key_selects_an_agent_key(tmp_path: Path, name: str) -> None:
     with (tmp_path / "id2").open("w") as file:
         CLIENT_KEY.write_private_key(file, password="secret")
     (tmp_path / "id2.pub").write_text(f"{public_text(CLIENT_KEY)} ann@laptop\n")
@@ -170,7 +170,7 @@ def test_a_key_that_an_agent_has_is_known_by_its_public_half(tmp_path: Path, nam
     assert not host.client_key.can_sign()
 
 
-def test_the_example_of_the_documentation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_documented_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     [example] = re.findall(r"^```toml\n(.*?)^```", DOCUMENTATION.read_text("utf-8"), re.MULTILINE | re.DOTALL)
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / ".ssh").mkdir()
@@ -186,6 +186,6 @@ def test_the_example_of_the_documentation(tmp_path: Path, monkeypatch: pytest.Mo
     assert (third.client_host, third.client_reached_port) == ("203.0.113.7", 18000)
 
 
-def test_there_is_none() -> None:
+def test_missing_file() -> None:
     with pytest.raises(BadInput, match=r"The inventory /nowhere/hosts\.toml cannot be read: No such file"):
         read_inventory("/nowhere/hosts.toml")

@@ -1,4 +1,4 @@
-"""What happens on a host, done here: claims, and that nothing is taken away but what was made under one."""
+"""The remote helper, run locally: claims, and cleanup that removes only claimed resources."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def process(**environment: str) -> Iterator[subprocess.Popen[bytes]]:
             running.kill()
 
 
-def test_a_host_is_taken_once_and_free_after_that(base: str) -> None:
+def test_claim_is_exclusive_until_released(base: str) -> None:
     first, second = claim_text(base), claim_text(base, "s")
     assert on_host.held(base) is None
     assert on_host.claim(base, first) is None
@@ -61,7 +61,7 @@ def test_a_host_is_taken_once_and_free_after_that(base: str) -> None:
     assert on_host.claim(base, second) is None
 
 
-def test_what_somebody_else_has_there_stays(base: str) -> None:
+def test_foreign_files_are_kept(base: str) -> None:
     os.makedirs(f"{base}/theirs")
     text = claim_text(base)
     assert on_host.claim(base, text) is None
@@ -81,11 +81,11 @@ def test_what_somebody_else_has_there_stays(base: str) -> None:
         {"devices": "e"},
     ],
 )
-def test_a_claim_on_what_no_run_makes_is_not_believed(base: str, wrong: dict[str, str]) -> None:
+def test_claim_on_foreign_resources_is_rejected(base: str, wrong: dict[str, str]) -> None:
     said = json.loads(claim_text(base)) | {name: value.replace("BASE", base) for name, value in wrong.items()}
     text = json.dumps(said)
     on_host.claim(base, text)
-    with pytest.raises(OSError, match="claims what no run makes"):
+    with pytest.raises(OSError, match="lists resources that are not"):
         on_host.release(base, text)
     assert on_host.held(base) == text
 
@@ -103,7 +103,7 @@ def forbidden(*words: object) -> int:
     [(None, None), (no_such_call, no_such_call), (no_such_call, None), (forbidden, forbidden), (None, forbidden)],
     ids=["new kernel", "old kernel", "Linux 5.2", "sandbox", "half a sandbox"],
 )
-def test_processes_that_carry_the_folder_are_killed_and_no_others(
+def test_only_tagged_processes_are_killed(
     base: str,
     opening: Callable[..., int] | None,
     signalling: Callable[..., int] | None,
@@ -141,7 +141,7 @@ RULES = f"""\
 
 @pytest.mark.parametrize("table", ["filter", "raw"])
 @pytest.mark.parametrize("root", [True, False])
-def test_chains_of_the_run_go_and_no_other_rule(root: bool, table: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_runs_chains_are_removed(root: bool, table: str, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
 
     def iptables(*words: str) -> str:
@@ -157,7 +157,7 @@ def test_chains_of_the_run_go_and_no_other_rule(root: bool, table: str, monkeypa
 
 
 @pytest.mark.parametrize(("packets", "tables"), [(None, 1), (False, 1), (True, 2)])
-def test_where_packets_may_be_queued_the_table_raw_is_looked_at_too(
+def test_raw_table_is_cleaned_after_packet_faults(
     base: str, packets: bool | None, tables: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Which was there when the host was claimed. As long as a table cannot be read, the claim stays."""
@@ -185,9 +185,7 @@ def test_where_packets_may_be_queued_the_table_raw_is_looked_at_too(
 
 
 @pytest.mark.parametrize("asked", [False, True])
-def test_devices_that_version_0_1_0_left_go_by_the_program_that_made_them(
-    base: str, asked: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_devices_of_version_0_1_0_are_removed(base: str, asked: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """Which is where a run puts its programs. As long as it cannot remove them, the claim stays."""
     monkeypatch.setattr(on_host, "iptables", lambda *words: "")
     monkeypatch.setattr(shutil, "which", lambda name: name)
@@ -216,7 +214,7 @@ def test_devices_that_version_0_1_0_left_go_by_the_program_that_made_them(
         assert not outside.exists()
 
 
-def test_where_there_are_no_devices_none_are_looked_for(base: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_device_cleanup_is_skipped_without_devices(base: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A host may have no tc: its packets are queued."""
     monkeypatch.setattr(on_host, "iptables", lambda *words: "")
     text = json.dumps(json.loads(claim_text(base)) | {"packets": True, "devices": DEVICES})
@@ -235,7 +233,7 @@ def test_ports() -> None:
     assert on_host.ports(str(number)) == []
 
 
-def test_libfaketime_is_tried(tmp_path: Path) -> None:
+def test_libfaketime_self_test(tmp_path: Path) -> None:
     assert on_host.clock(str(faketime_path()), str(tmp_path)) is None
     assert "the wall clock is off by" in str(on_host.clock("", str(tmp_path)))
     assert "cannot be preloaded" in str(on_host.clock("/nowhere.so", str(tmp_path)))

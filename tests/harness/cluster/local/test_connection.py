@@ -1,4 +1,4 @@
-"""What nodes see of a connection whose path is cut: what TCP would let them see."""
+"""A relayed connection behaves like TCP across a partition."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def wire(patience: Patience) -> AsyncIterator[Wire]:
             made.back,
             lambda connection: dialling.add(asyncio.ensure_future(dial_target(connection))),
             made.open.discard,
-            patience=patience,
+            send_timeout=patience,
             probes=False,
             measures=False,
         )
@@ -81,7 +81,7 @@ async def wire(patience: Patience) -> AsyncIterator[Wire]:
             connection.close()
 
 
-def test_what_a_cut_held_arrives_when_it_is_healed_however_late() -> None:
+def test_held_data_arrives_after_healing() -> None:
     async def main() -> None:
         async with wire(Patience()) as made:
             _, client = await made.dial()
@@ -99,7 +99,7 @@ def test_what_a_cut_held_arrives_when_it_is_healed_however_late() -> None:
     asyncio.run(main())
 
 
-def test_where_the_sender_gives_up_what_was_held_is_lost() -> None:
+def test_held_data_is_lost_after_the_send_timeout() -> None:
     """It hears of that at once, and the other one when something can reach it again."""
 
     async def main() -> None:
@@ -124,7 +124,7 @@ def test_where_the_sender_gives_up_what_was_held_is_lost() -> None:
     asyncio.run(main())
 
 
-def test_a_dial_that_was_given_up_reaches_nobody() -> None:
+def test_timed_out_connect_never_reaches_the_target() -> None:
     async def main() -> None:
         async with wire(SHORT) as made:
             made.there.cut("f1")
@@ -146,5 +146,5 @@ def test_a_dial_that_was_given_up_reaches_nobody() -> None:
     asyncio.run(main())
 
 
-def test_the_bundled_node_gives_up_as_it_is_said() -> None:
+def test_bundled_node_declares_its_send_timeout() -> None:
     assert SYSTEM.gives_up_s == USER_TIMEOUT_S

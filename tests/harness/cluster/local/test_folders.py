@@ -1,4 +1,4 @@
-"""Folders of local runs: one name, one run; and what a dead harness left is told from what is in use."""
+"""Run directories of the local backend, and their cleanup."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def process(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
         started.kill()
 
 
-def test_a_name_is_taken_once() -> None:
+def test_run_names_are_exclusive() -> None:
     folder = folders.claim("same", keep=False)
     with pytest.raises(CannotRun, match="already a cluster of a run named 'same'"):
         folders.claim("same", keep=False)
@@ -54,7 +54,7 @@ def test_a_name_is_taken_once() -> None:
     assert folders.claim("same", keep=False) == folder
 
 
-def test_what_a_dead_harness_left_goes_and_what_is_in_use_stays() -> None:
+def test_clean_removes_leftovers_but_not_active_runs() -> None:
     crashed, kept, used = left_behind("crashed"), left_behind("kept", keep=True), folders.claim("used", keep=False)
     assert folders.crashed() == [crashed]
     assert folders.remove_all(folders.crashed()) == ["crashed"]
@@ -77,7 +77,7 @@ def test_clean_without_an_engine(
         cleanup.clean(images=True)
 
 
-def test_processes_of_the_run_end_with_it_and_no_others(process: subprocess.Popen[str]) -> None:
+def test_only_the_runs_processes_are_killed(process: subprocess.Popen[str]) -> None:
     crashed, other = left_behind("crashed"), left_behind("crashed-too")
     assert list(marked(str(crashed))) == [Marked(process.pid, "n1")]
     assert list(marked(str(other))) == []
@@ -88,7 +88,7 @@ def test_processes_of_the_run_end_with_it_and_no_others(process: subprocess.Pope
     assert look(process.pid, str(crashed)) is None
 
 
-def test_a_folder_that_is_somebody_elses_is_not_used(tmp_path: Path) -> None:
+def test_foreign_directory_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir()
     folders.base().symlink_to(tmp_path / "elsewhere")
     with pytest.raises(CannotRun, match="Other users can write to"):
@@ -97,7 +97,7 @@ def test_a_folder_that_is_somebody_elses_is_not_used(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not Path("/dev/shm").is_mount(), reason="no folder here is known to be in memory")
-def test_data_are_on_a_disk_unless_somebody_says_otherwise(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tmpfs_is_avoided_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (folders.in_memory(Path("/dev/shm")), folders.in_memory(Path("/proc"))) == (True, False)
     monkeypatch.setattr(tempfile, "tempdir", "/dev/shm")
     monkeypatch.delenv("TMPDIR", raising=False)

@@ -1,4 +1,4 @@
-"""Disks of local nodes that can fail: where there are none, and that a node alone sees its own."""
+"""Availability and isolation of faulty disks on the local backend."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.shell.disks import ask
 
 
-def test_what_is_missing_is_told_before_anything_starts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_support_is_reported_up_front(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(frail, "why_not", lambda: "only root can mount their disks")
     with pytest.raises(
         BadInput, match=r"^--cluster local cannot do power faults here: only root can mount their disks"
     ):
         build_experiment({"cluster": "local", "nemesis": "power"})
     damaged = build_experiment({"cluster": "local", "nemesis": "disk"})
-    assert (damaged.nemesis, damaged.frail_disks) == (("disk",), False)
+    assert (damaged.nemesis, damaged.faulty_disks) == (("disk",), False)
     monkeypatch.setattr(frail, "why_not", lambda: None)
-    assert build_experiment({"cluster": "local", "nemesis": "disk"}).frail_disks
-    assert not build_experiment({"cluster": "local", "nemesis": "kill"}).frail_disks
+    assert build_experiment({"cluster": "local", "nemesis": "disk"}).faulty_disks
+    assert not build_experiment({"cluster": "local", "nemesis": "kill"}).faulty_disks
 
 
-def test_who_cannot_have_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unsupported_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     assert frail.why_not.__wrapped__() == "only root can mount their disks"
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -37,7 +37,7 @@ def test_who_cannot_have_them(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.skipif(frail.why_not() is not None, reason=f"no disks that can fail here: {frail.why_not()}")
-def test_a_disk_is_its_nodes_own() -> None:
+def test_disk_is_visible_only_to_its_node() -> None:
     async def main() -> None:
         cluster = LocalCluster(f"test-{uuid4().hex[:8]}", ["n1", "n2"], frail_disks=True)
         try:

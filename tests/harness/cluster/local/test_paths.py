@@ -1,4 +1,4 @@
-"""What the relay's paths do to what goes over them, and which faults of packets they can have at all."""
+"""The impairments that the relay's paths support."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def path(monkeypatch: pytest.MonkeyPatch) -> Path:
     return Path(Random(1))
 
 
-def test_delays_add_up_and_the_smallest_width_holds(path: Path) -> None:
+def test_delays_add_up_and_the_lowest_bandwidth_wins(path: Path) -> None:
     assert path.arrives_at(1000) == 100.0
     path.hinder("f1", Hindrance(delay_s=0.5))
     path.hinder("f2", Hindrance(delay_s=0.25, bytes_per_s=1000.0))
@@ -37,7 +37,7 @@ def test_delays_add_up_and_the_smallest_width_holds(path: Path) -> None:
     assert path.arrives_at(1000) == 100.0
 
 
-def test_an_unsteady_path_is_late_by_more_or_less(path: Path) -> None:
+def test_jitter_varies_the_delay(path: Path) -> None:
     path.hinder("f1", Hindrance(delay_s=0.2, jitter_s=0.1))
     late = {path.arrives_at(1) - 100.0 for _ in range(100)}
     assert 0.1 <= min(late) < 0.15
@@ -59,7 +59,7 @@ def test_a_path_is_open_when_nothing_closes_it(path: Path) -> None:
     assert woken[-1]
 
 
-def test_what_streams_cannot_have_is_not_done() -> None:
+def test_packet_level_impairments_are_rejected() -> None:
     nobody: Any = None  # nothing is told to a relay
     packets = LocalPackets(RealWorld(1), [], nobody, {})
     evidence = asyncio.run(packets.disturb("f1", [Link("n1", "n2")], Hindrance(loss=0.1, corrupt=0.2, delay_s=1.0)))
@@ -67,7 +67,7 @@ def test_what_streams_cannot_have_is_not_done() -> None:
     assert "they have no loss and corrupt" in str(evidence.trouble)
 
 
-def test_a_local_run_is_dealt_no_others() -> None:
+def test_local_runs_use_only_supported_variants() -> None:
     local = read_plan({"cluster": "local", "nemesis": "packets"}).kinds["packets"].variants
     assert {name.rpartition("-")[0] for name in local} == {"slow", "unsteady", "narrow", "clogged"}
     docker = read_plan({"cluster": "docker", "nemesis": "packets"}).kinds["packets"].variants

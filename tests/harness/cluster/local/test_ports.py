@@ -1,4 +1,4 @@
-"""Ports that stay a run's own, while its servers come and go."""
+"""Port reservations of the local backend."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from raftstorm.harness.cluster.local.ports import HOST, Ports
 from raftstorm.harness.errors import CannotRun
 
 
-def test_a_port_is_a_servers_each_time_it_starts_and_nobody_elses() -> None:
+def test_port_stays_reserved_across_restarts() -> None:
     mine = Ports()
     port = mine.take()
     for _ in range(2):
@@ -25,7 +25,7 @@ def test_a_port_is_a_servers_each_time_it_starts_and_nobody_elses() -> None:
         pass
 
 
-def test_no_free_port_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_exhaustion_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "_bind", lambda port: None)
     with pytest.raises(CannotRun, match=r"No port is free on .* between 10000 and"):
         Ports().take()

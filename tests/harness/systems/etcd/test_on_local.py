@@ -21,5 +21,5 @@ def test_a_missing_executable_is_reported_before_the_start(tmp_path: Path, clust
     here = {"PATH": str(commands), "DOCKER_HOST": "unix:///nowhere/docker.sock", "TMPDIR": str(tmp_path)}
     code, _, err = run(tmp_path, "run", "--system", "etcd", "--cluster", cluster, environment=here)
     assert code == 3
-    assert err.splitlines()[-1].endswith("This machine cannot take a node: it lacks etcd (install etcd-server).")
+    assert err.splitlines()[-1].endswith("This machine cannot run a node: it lacks etcd (install etcd-server).")
     assert not list(tmp_path.glob("raftstorm-*/*"))

@@ -1,5 +1,4 @@
-"""Bootstrapping a Debian, with the programs that do it replaced by scripts that write down what they are asked for.
-That the real ones make a base that works is what every build without a registry shows."""
+"""Bootstrapping Debian, with the external programs replaced by scripts that record their arguments."""
 
 from __future__ import annotations
 
@@ -76,13 +75,13 @@ def test_an_installed_debootstrap_is_used(log: Path, tmp_path: Path) -> None:
     assert ran.endswith("with its own")
 
 
-def test_a_machine_without_lists_of_packages_gets_them_once(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_package_lists_are_fetched_once(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LISTS", "")
     base([])
     assert [line.split()[-1] for line in log.read_text().splitlines()][:3] == ["debootstrap", "update", "debootstrap"]
 
 
-def test_a_failure_is_told_with_the_last_words(log: Path, tmp_path: Path) -> None:
+def test_failure_reports_the_last_output(log: Path, tmp_path: Path) -> None:
     (tmp_path / "tools" / "debootstrap.sh").write_text("echo E: no route to mirror; exit 3\n")
     with pytest.raises(CannotRun, match=r"ended with 3: E: no route to mirror\.$"):
         base([])
@@ -101,7 +100,7 @@ def test_names_the_programs_that_are_missing(log: Path, tmp_path: Path) -> None:
         check_machine()
 
 
-def test_interrupted_it_leaves_no_process(log: Path, tmp_path: Path) -> None:
+def test_interrupt_leaves_no_process(log: Path, tmp_path: Path) -> None:
     """debootstrap and what it has started end with the interruption, which would otherwise wait for them."""
     (tmp_path / "tools" / "debootstrap.sh").write_text("/bin/sleep 600 & echo $!; wait\n")
     started: list[int] = []
