@@ -1,19 +1,14 @@
-"""What the node is measured against: a JSON-lines server without Raft, fsync on, in two arrangements.
-
-    relayed       clients speak to five relays, spread over them as over five nodes; a relay passes bytes on to the one
-                  server, and its answers back
-    replicating   clients speak to the one server, which sends every line to four echoes as well, and answers when a
-                  majority of the five has it
-
-What has come to the server together is one batch: its writes are appended to a file and synced (in a thread), and one
-batch is on its way at a time, as in the node. Replicating is the least that a replicated store could do, with no hop
-between the client and the server; relayed has the node's hops and no replication.
+"""A baseline for node_throughput: a JSON-lines server with fsync and without Raft.
 
     python -m benchmarks.bare_server echo
     python -m benchmarks.bare_server server FILE ECHO_HOST:PORT...
     python -m benchmarks.bare_server relay SERVER_HOST:PORT
 
-Each prints the port it listens on: any free one of 127.0.0.1, or the HOST:PORT in the environment's BARE_LISTEN.
+In the *relayed* arrangement, clients reach one server through five relays, which gives the node's network hops without
+replication. In the *replicating* one, clients connect directly, and the server forwards each line to four echo
+processes and responds on a majority. As in the node, writes are batched and synced in a thread, one batch at a time.
+
+Each process prints its port: a free one on 127.0.0.1, or the HOST:PORT in BARE_LISTEN.
 """
 
 from __future__ import annotations
@@ -28,7 +23,7 @@ from typing import Any
 
 
 class Pipe(asyncio.Protocol):
-    """One half of a relayed connection: what comes here goes out at the other half."""
+    """One side of a relayed connection, which forwards its input to the other side."""
 
     def __init__(self) -> None:
         self.other: asyncio.Transport | None = None
@@ -54,7 +49,7 @@ class Pipe(asyncio.Protocol):
 
 
 class Relay(Pipe):
-    """A client's half; dials the server's."""
+    """The client side of a relayed connection, which connects to the server."""
 
     def __init__(self, host: str, port: int) -> None:
         super().__init__()
@@ -149,7 +144,7 @@ class Server:
         os.fdatasync(self._descriptor)
 
     def voted(self) -> None:
-        """Everybody has to have answered before the next batch, so no vote needs a number."""
+        """Counts an acknowledgement. All arrive before the next batch, so they need no sequence numbers."""
         self._votes += 1
         if self._votes == (len(self.echoes) + 1) // 2 + 1:
             for client, request in self._batch:

@@ -1,11 +1,9 @@
-"""How long it takes to explain an invalid register, beside how long it takes to judge it.
+"""Measures the cost of shrinking and describing a register counterexample, relative to the verdict alone.
 
     python -m benchmarks.check_explaining [operations ...] [--seeds 10] [--limit 60]
 
-In a history of a register that works, 10 clients, the answer of one read is changed to a value that was there before.
-For each kind of history a line: the ratio of judging and explaining to judging alone, in seconds of the process's own
-time (median and worst of the seeds), how many operations were shown (median and most), and whether each of them is
-known to be needed. What could not be judged within --limit seconds is counted separately.
+Each history has 10 clients and one read changed to an earlier value. For each workload, the output gives the CPU time
+ratio and the counterexample size (median and worst), and counts non-minimal results and timeouts.
 """
 
 from __future__ import annotations
@@ -32,7 +30,7 @@ from raftstorm.checkers.linearizability.register import decide
 
 SIZES: Final = (300, 1_000, 10_000)
 Make = Callable[[int, int], Sequence[Event]]
-"""From how many operations, and a seed."""
+"""Generates a history from a length and a seed."""
 
 
 def mixed(mix: Mix) -> Make:
@@ -44,7 +42,7 @@ def distinct(*functions: str) -> Make:
 
 
 def texts(operations: int, seed: int) -> Sequence[Event]:
-    """Put, append and get of short texts, one client after another taking effect at once."""
+    """Generates puts, appends and gets of short strings."""
     rng, state = random.Random(seed), ""
     events: list[Event] = []
     open_calls: dict[int, tuple[str, Any]] = {}
@@ -79,8 +77,8 @@ KINDS: Final[dict[str, Make]] = {
 }
 
 
-def spoilt(events: Sequence[Event], rng: random.Random) -> History:
-    """One read in the second half answers what an earlier one did."""
+def corrupt_read(events: Sequence[Event], rng: random.Random) -> History:
+    """Changes one read in the second half to return an earlier read's value."""
     reads = [at for at, each in enumerate(events) if each.type is EventType.OK and each.f in ("read", "get")]
     victim = rng.choice(reads[len(reads) // 2 :])
     seen = [events[at].value for at in reads if at < victim and events[at].value != events[victim].value]
@@ -95,7 +93,7 @@ class Explained(NamedTuple):
 
 
 def measure(history: History, initial: Any, limit_s: float) -> Explained | None:
-    """None where the history is valid. Raises OutOfTime."""
+    """Measures one history, or returns None if it is valid. Raises OutOfTime."""
     operations = tuple(history.operations)
     began = time.process_time()
     budget = Budget(lambda: limit_s - (time.process_time() - began))
@@ -109,11 +107,11 @@ def measure(history: History, initial: Any, limit_s: float) -> Explained | None:
 
 
 def measured(make: Make, operations: int, seeds: int, limit_s: float) -> Iterator[Explained | None]:
-    """None: not judged in time."""
+    """Measures each history. None stands for a timeout."""
     for seed in range(seeds):
         events = make(operations, seed)
         try:
-            found = measure(spoilt(events, random.Random(seed)), "" if make is texts else None, limit_s)
+            found = measure(corrupt_read(events, random.Random(seed)), "" if make is texts else None, limit_s)
         except OutOfTime:
             yield None
         else:
@@ -140,7 +138,7 @@ def main() -> None:
             print(
                 f"{operations:,} operations, {name}: {statistics.median(ratios):.1f} times judging, at worst "
                 f"{max(ratios):.1f}; {statistics.median(shown):g} operations, at most {max(shown)}"
-                f"{f', {unsure} with some that may not be needed' if unsure else ''}{late}",
+                f"{f', {unsure} not minimal' if unsure else ''}{late}",
                 flush=True,
             )
 

@@ -1,9 +1,8 @@
-"""How long many keys take to check, beside one key with as many operations.
+"""Measures the whole `raftstorm check` command on many keys, and on one key with as many operations.
 
     python -m benchmarks.check_keys [keys]
 
-Four operations on each key, by ten clients, each client on a key of its own: write, read, compare-and-set, read. Both
-histories are judged by the whole command (benchmarks/check_register.py), beside Python's json module on the same lines.
+Ten clients each work on their own key, with four operations per key: write, read, compare-and-set, read.
 """
 
 from __future__ import annotations
@@ -14,7 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from benchmarks.check_register import command, history, written
+from benchmarks.check_formats import run_check
+from benchmarks.check_register import history, write_history
 from raftstorm.checkers.events import Event, EventType
 
 CLIENTS: Final = 10
@@ -24,14 +24,14 @@ STEPS: Final[tuple[tuple[str, Any, Any], ...]] = (
     ("cas", [1, 2], [1, 2]),
     ("read", None, 2),
 )
-"""f, what is asked, what is answered."""
+"""The function, request and response of each operation."""
 
 
-def many(keys: int) -> Iterator[Event]:
+def many_keys(keys: int) -> Iterator[Event]:
     index = 0
     for first in range(0, keys, CLIENTS):
-        for f, asked, answered in STEPS:
-            for kind, value in ((EventType.INVOKE, asked), (EventType.OK, answered)):
+        for f, request, response in STEPS:
+            for kind, value in ((EventType.INVOKE, request), (EventType.OK, response)):
                 for client in range(min(CLIENTS, keys - first)):
                     key = f"k{first + client}"
                     yield Event(index=index, time=index * 50_000, process=client, type=kind, f=f, key=key, value=value)
@@ -41,8 +41,9 @@ def many(keys: int) -> Iterator[Event]:
 def main() -> None:
     keys = int(sys.argv[1]) if len(sys.argv) > 1 else 1_000_000
     with tempfile.TemporaryDirectory() as name:
-        print(f"{keys:,} keys:", command(written(Path(name), many(keys))), flush=True)
-        print("One key:", command(written(Path(name), history(len(STEPS) * keys))))
+        for label, events in ((f"{keys:,} keys", many_keys(keys)), ("One key", history(len(STEPS) * keys))):
+            seconds, peak_gb = run_check(write_history(Path(name), events))
+            print(f"{label}: {seconds:.2f} s CPU, {peak_gb:.2f} GB", flush=True)
 
 
 if __name__ == "__main__":

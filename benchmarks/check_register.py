@@ -1,24 +1,16 @@
-"""How long one register takes to check, beside Porcupine.
+"""Measures checking one register whose written values are distinct.
 
-    python -m benchmarks.check_register [operations ...] [--clients 10 50 500] [--porcupine FOLDER]
+    python -m benchmarks.check_register [operations ...] [--clients 10 50 500] [--porcupine EXECUTABLE]
 
-Distinct written values, half reads, a quarter writes and a quarter compare-and-sets, a few unknown outcomes. For each
-number of operations and of clients a line: loading, checking, and checking once more (warm), in a process of its own,
-whose peak memory is what getrusage says of it. Seconds are of the process's own time, so that other work on the machine
-counts little, and of the clock.
-
-Then the whole command, `raftstorm check FILE --model cas-register --json`, with 10 clients: its own time beside that in
-which Python's json module reads the same lines, and its peak memory.
-
-Porcupine judges a history of its own (benchmarks/peer.py): 30,000 reads and writes alone, 10 clients. The ratio is that
-of checking alone, warm.
+Half of the operations are reads, a quarter writes and a quarter compare-and-sets; a few are indeterminate. Each case
+runs in a new process, which loads the history and checks it twice (cold, then warm). check_formats.py measures the
+whole command. The comparison with Porcupine uses 30,000 reads and writes by 10 clients, and the warm checking time.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
-import os
 import random
 import resource
 import subprocess
@@ -52,7 +44,7 @@ def history(
     index, value = 0, 0
     state: Any = None
     waiting: dict[int, list[Any]] = {}
-    """Process -> f, what it is about, whether it took effect, what it saw."""
+    """Process -> [f, argument, has taken effect, observed value]."""
     processes, idle = list(range(clients)), list(range(clients))
 
     def event(process: int, kind: EventType, f: str, what: Any, **more: Any) -> Event:
@@ -72,8 +64,8 @@ def history(
             waiting[process] = [f, what, False, None]
             yield event(process, EventType.INVOKE, f, what)
             continue
-        place = rng.randrange(clients)
-        process = processes[place]
+        slot = rng.randrange(clients)
+        process = processes[slot]
         if process not in waiting:
             continue
         f, what, happened, saw = waiting[process]
@@ -83,9 +75,9 @@ def history(
                 state = what if f == "write" else what[1]
             continue
         del waiting[process]
-        idle.append(place)
+        idle.append(slot)
         if f == "write" and rng.random() < UNKNOWN:
-            processes[place] += clients
+            processes[slot] += clients
             yield event(process, EventType.INFO, f, what, error="timeout")
         elif f == "read":
             yield event(process, EventType.OK, f, saw)
@@ -97,13 +89,13 @@ def history(
 
 def measure(path: Path) -> dict[str, Any]:
     """Loads and checks in this process."""
-    clock, own = time.perf_counter(), time.process_time()
+    clock, cpu = time.perf_counter(), time.process_time()
     recorded = Recording(decode(path.read_bytes()))
     operations = len(recorded.history.operations)
     loaded = time.perf_counter() - clock
     result = Linearizability().check(recorded, Budget())
-    total, total_own = time.perf_counter() - clock, time.process_time() - own
-    again, own_again = time.perf_counter(), time.process_time()
+    total, total_cpu = time.perf_counter() - clock, time.process_time() - cpu
+    again, cpu_again = time.perf_counter(), time.process_time()
     Linearizability().check(recorded, Budget())
     return {
         "operations": operations,
@@ -112,76 +104,34 @@ def measure(path: Path) -> dict[str, Any]:
         "load_s": loaded,
         "check_s": total - loaded,
         "total_s": total,
-        "own_s": total_own,
+        "cpu_s": total_cpu,
         "warm_s": time.perf_counter() - again,
-        "warm_own_s": time.process_time() - own_again,
+        "warm_cpu_s": time.process_time() - cpu_again,
         "peak_mb": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024,
     }
 
 
-def in_process(path: Path) -> dict[str, Any]:
+def measure_in_subprocess(path: Path) -> dict[str, Any]:
     command = [sys.executable, "-m", "benchmarks.check_register", "--measure", str(path)]
-    found: dict[str, Any] = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
-    return found
+    result: dict[str, Any] = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
+    return result
 
 
-READ_BY_JSON: Final = """
-import json, sys, time
-lines = open(sys.argv[1], "rb").read().splitlines()
-began = time.process_time()
-for line in lines:
-    json.loads(line)
-print(time.process_time() - began)
-"""
-
-
-def command(path: Path) -> str:
-    """The whole command beside Python's json. Both count what their processes took, so that other work on the machine
-    slows both."""
-    by_json = float(subprocess.run([sys.executable, "-c", READ_BY_JSON, path], check=True, capture_output=True).stdout)
-    program = [
-        sys.executable,
-        "-c",
-        "from raftstorm.harness.cli import main; main()",
-        "check",
-        path,
-        "--model",
-        "cas-register",
-    ]
-    with subprocess.Popen([*program, "--json"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        _, status, used = os.wait4(process.pid, 0)
-        process.returncode = os.waitstatus_to_exitcode(status)
-    own = used.ru_utime + used.ru_stime
-    return (
-        f"The whole command: {own:.2f} s of its own, {own / by_json:.2f} of the {by_json:.2f} s in which Python's json "
-        f"reads the lines; peak {used.ru_maxrss / 1024:.0f} MB, exit code {process.returncode}."
-    )
-
-
-def line(found: dict[str, Any], clients: int) -> str:
+def line(result: dict[str, Any], clients: int) -> str:
     return (
         "{operations:>9,} operations, {clients:>3} clients: load {load_s:.2f} s, check {check_s:.3f} s (warm "
-        "{warm_s:.3f} s, {warm_own_s:.3f} s of its own), total {total_s:.2f} s ({own_s:.2f} s of its own), peak "
+        "{warm_s:.3f} s, {warm_cpu_s:.3f} s CPU), total {total_s:.2f} s ({cpu_s:.2f} s CPU), peak "
         "{peak_mb:.0f} MB, {verdict} by {algorithm}"
-    ).format(**found, clients=clients)
+    ).format(**result, clients=clients)
 
 
-def beside_porcupine(found: dict[str, Any], checkout: Path | None, folder: Path) -> str:
-    porcupine = peer.build(checkout, folder)
-    if isinstance(porcupine, str):
-        recorded = peer.RECORDED.get(found["operations"])
-        if recorded is None:
-            return f"Porcupine did not run ({porcupine}), and nothing is recorded of this size."
-        return (
-            f"Porcupine did not run ({porcupine}); recorded on another machine: {recorded} s, "
-            f"{recorded / found['warm_s']:,.0f} times as long."
-        )
-    [said] = porcupine.judge([decode((folder / "history.jsonl").read_bytes())], PORCUPINE_LIMIT_S)
-    more = "more than " if said.answer == "unknown" else ""
-    ratio, own_ratio = said.seconds / found["warm_s"], said.own_s / found["warm_own_s"]
+def compare(result: dict[str, Any], porcupine: peer.Porcupine, directory: Path) -> str:
+    [timing] = porcupine.check([decode((directory / "history.jsonl").read_bytes())], PORCUPINE_LIMIT_S)
+    more = "more than " if timing.verdict == "unknown" else ""
+    ratio, cpu_ratio = timing.seconds / result["warm_s"], timing.cpu_s / result["warm_cpu_s"]
     return (
-        f"Porcupine: {said.answer}, {said.seconds:.2f} s ({said.own_s:.2f} s of its own), {more}{ratio:,.0f} times as "
-        f"long ({own_ratio:,.0f} times by own time)."
+        f"Porcupine: {timing.verdict}, {timing.seconds:.2f} s ({timing.cpu_s:.2f} s CPU), {more}{ratio:,.0f} times "
+        f"as long ({cpu_ratio:,.0f} times by CPU time)."
     )
 
 
@@ -196,19 +146,19 @@ def main() -> None:
         print(json.dumps(measure(options.measure)))
         return
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
+        directory = Path(name)
         for size in options.operations:
-            print(command(written(folder, history(size))), flush=True)
             for clients in options.clients:
-                found = in_process(written(folder, history(size, clients=clients)))
-                print(line(found, clients), flush=True)
-        found = in_process(written(folder, history(PORCUPINE_SIZE, functions=("read", "write"))))
-        print("Reads and writes alone:", line(found, 10))
-        print(beside_porcupine(found, options.porcupine, folder))
+                result = measure_in_subprocess(write_history(directory, history(size, clients=clients)))
+                print(line(result, clients), flush=True)
+        result = measure_in_subprocess(write_history(directory, history(PORCUPINE_SIZE, functions=("read", "write"))))
+        print("Reads and writes only:", line(result, 10))
+        if options.porcupine:
+            print(compare(result, options.porcupine, directory))
 
 
-def written(folder: Path, events: Iterator[Event]) -> Path:
-    path = folder / "history.jsonl"
+def write_history(directory: Path, events: Iterator[Event]) -> Path:
+    path = directory / "history.jsonl"
     with path.open("wb") as file:
         file.writelines(map(encode, events))
     return path

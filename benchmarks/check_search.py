@@ -1,10 +1,9 @@
-"""How long the general search takes: registers whose values repeat, with unknown operations, beside Porcupine.
+"""Measures the general register search, with repeated values and indeterminate operations.
 
-    python -m benchmarks.check_search [--operations 100000] [--limit 60] [--porcupine FOLDER]
+    python -m benchmarks.check_search [--operations 100000] [--limit 60] [--porcupine EXECUTABLE]
 
-10 clients and 100 unknown operations, of which a third took effect when they were sent, a third later, and a third
-never. Each line is a history in a process of its own: seconds on the clock and of the process itself, without loading,
-and its peak memory. Porcupine gets the same history and --limit seconds.
+There are 10 clients and 100 indeterminate operations, which take effect immediately, later or never, in equal shares.
+Each history is checked in a new process; loading is excluded. Porcupine gets the same history and time limit.
 """
 
 from __future__ import annotations
@@ -31,8 +30,8 @@ from raftstorm.checkers.linearizability import Linearizability
 
 @dataclass(frozen=True)
 class Mix:
-    """`values`: how many there are. `matching`: how often a compare-and-set expects what is there when it is sent.
-    `unknown_until`: the part of the history that holds the unknown operations."""
+    """A workload. `matching` is the probability that a compare-and-set expects the current value, and `unknown_until`
+    the leading fraction of the history that contains the indeterminate operations."""
 
     values: int = 5
     functions: Sequence[str] = ("read", "read", "write", "cas")
@@ -53,7 +52,7 @@ MIXES: Final = {
     "nothing unknown": Mix(unknown=0),
 }
 LATE: Final = 0.001
-"""How often at a step an unknown operation takes effect that has not."""
+"""The probability per step that a delayed operation takes effect."""
 
 
 @dataclass
@@ -66,7 +65,7 @@ class Call:
 
 @dataclass
 class Simulation:
-    """Clients at a register that works."""
+    """Simulates clients of a correct register."""
 
     mix: Mix
     operations: int
@@ -81,8 +80,8 @@ class Simulation:
         calls: dict[int, Call] = {}
         late: list[Call] = []
         while self.begun < self.operations or calls:
-            place = self.rng.randrange(len(processes))
-            process = processes[place]
+            slot = self.rng.randrange(len(processes))
+            process = processes[slot]
             call = calls.get(process)
             if late and self.rng.random() < LATE:
                 self.take_effect(late.pop(self.rng.randrange(len(late))))
@@ -91,7 +90,7 @@ class Simulation:
                     calls[process] = self.invoke(process)
             elif not call.happened and call.f != "read" and self.is_lost():
                 del calls[process]
-                processes[place] += self.mix.clients
+                processes[slot] += self.mix.clients
                 self.lose(process, call, late)
             elif not call.happened:
                 self.take_effect(call)
@@ -146,21 +145,21 @@ def measure(path: Path, limit_s: float) -> dict[str, Any]:
     """Checks in this process."""
     recorded = Recording(decode(path.read_bytes()))
     operations = len(recorded.history.operations)
-    clock, own = time.perf_counter(), time.process_time()
+    clock, cpu = time.perf_counter(), time.process_time()
     result = Linearizability().check(recorded, Budget(lambda: limit_s - (time.perf_counter() - clock)))
     return {
         "operations": operations,
         "verdict": result.verdict.value,
         "check_s": time.perf_counter() - clock,
-        "own_s": time.process_time() - own,
+        "cpu_s": time.process_time() - cpu,
         "peak_mb": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024,
     }
 
 
-def in_process(path: Path, limit_s: float) -> dict[str, Any]:
+def measure_in_subprocess(path: Path, limit_s: float) -> dict[str, Any]:
     command = [sys.executable, "-m", "benchmarks.check_search", "--measure", str(path), "--limit", str(limit_s)]
-    found: dict[str, Any] = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
-    return found
+    result: dict[str, Any] = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
+    return result
 
 
 def main() -> None:
@@ -174,32 +173,30 @@ def main() -> None:
         print(json.dumps(measure(options.measure, options.limit)))
         return
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        porcupine = peer.build(options.porcupine, folder)
-        if isinstance(porcupine, str):
-            print(f"Porcupine does not run: {porcupine}.")
+        directory = Path(name)
+        porcupine = options.porcupine
         for mix_name, mix in MIXES.items():
             history = Simulation(mix, options.operations).run()
-            path = folder / "history.jsonl"
+            path = directory / "history.jsonl"
             path.write_bytes(b"".join(map(encode, history.events)))
-            found = in_process(path, options.limit)
-            print(f"{mix_name}: " + _line(found), end="")
-            print("" if isinstance(porcupine, str) else _beside(porcupine, history, options.limit), flush=True)
+            result = measure_in_subprocess(path, options.limit)
+            print(f"{mix_name}: " + _line(result), end="")
+            print("" if porcupine is None else _compare(porcupine, history, options.limit), flush=True)
 
 
-def _line(found: dict[str, Any]) -> str:
+def _line(result: dict[str, Any]) -> str:
     return (
-        "{operations:,} operations, {verdict} in {check_s:.1f} s ({own_s:.1f} s of its own), peak {peak_mb:.0f} MB"
-    ).format(**found)
+        "{operations:,} operations, {verdict} in {check_s:.1f} s ({cpu_s:.1f} s CPU), peak {peak_mb:.0f} MB"
+    ).format(**result)
 
 
-def _beside(porcupine: peer.Porcupine, history: History, limit_s: float) -> str:
-    [said] = porcupine.judge([history], limit_s)
-    if said.answer == peer.OUT_OF_MEMORY:
-        return f"; Porcupine ran out of memory after {said.seconds:.0f} s"
-    if said.answer == "unknown":
-        return f"; Porcupine gave up after {said.seconds:.0f} s"
-    return f"; Porcupine: {said.answer} in {said.seconds:.1f} s"
+def _compare(porcupine: peer.Porcupine, history: History, limit_s: float) -> str:
+    [measured] = porcupine.check([history], limit_s)
+    if measured.verdict == peer.OUT_OF_MEMORY:
+        return f"; Porcupine ran out of memory after {measured.seconds:.0f} s"
+    if measured.verdict == "unknown":
+        return f"; Porcupine gave up after {measured.seconds:.0f} s ({measured.cpu_s:.1f} s CPU)"
+    return f"; Porcupine: {measured.verdict} in {measured.seconds:.1f} s ({measured.cpu_s:.1f} s CPU)"
 
 
 if __name__ == "__main__":

@@ -1,10 +1,10 @@
-"""How long a history of transactions takes to check, loading included.
+"""Measures loading and checking a history of transactions.
 
-`python -m benchmarks.check_transactions [--model rw-register] [transactions ...]` prints one line for each size
-(100,000 and 1,000,000 where none are named): 10 clients, 4 steps a transaction, half of them reads, over 10 keys of
-which each is twice as likely as the next; a key is retired after 32 writes, as by Elle's generator. Each transaction
-takes effect at one moment while its client waits; a few outcomes are unknown. Each size runs in a process of its own,
-whose peak memory is what getrusage says of it.
+    python -m benchmarks.check_transactions [--model rw-register] [transactions ...]
+
+Ten clients run transactions of four steps, half of them reads, over ten active keys. As in Elle's generator, each key
+is twice as likely as the next and is retired after 32 writes. The history is strictly serializable, with a few
+indeterminate outcomes. Each size runs in a new process.
 """
 
 from __future__ import annotations
@@ -38,27 +38,27 @@ Steps = list[list[Any]]
 
 
 class Database:
-    """Keys with all that was written to them."""
+    """A serial database that keeps every value written to each key."""
 
     def __init__(self, rng: random.Random, write: str) -> None:
         self._rng, self._write = rng, write
         self._active = list(range(KEYS))
         self._next_key = KEYS
-        self._asked: dict[int, int] = {}
-        self._held: dict[int, list[int]] = {}
+        self._write_counts: dict[int, int] = {}
+        self._values: dict[int, list[int]] = {}
 
-    def ask(self) -> Steps:
+    def generate_transaction(self) -> Steps:
         return [self._step() for _ in range(STEPS)]
 
     def _step(self) -> list[Any]:
         """The first key is twice as likely as the second, and so on."""
-        place = min(KEYS - 1, int(self._rng.expovariate(0.6931)))
-        key = self._active[place]
+        slot = min(KEYS - 1, int(self._rng.expovariate(0.6931)))
+        key = self._active[slot]
         if self._rng.random() < 0.5:
             return ["r", str(key), None]
-        self._asked[key] = value = self._asked.get(key, 0) + 1
+        self._write_counts[key] = value = self._write_counts.get(key, 0) + 1
         if value == WRITES_PER_KEY:
-            self._active[place] = self._next_key
+            self._active[slot] = self._next_key
             self._next_key += 1
         return [self._write, str(key), value]
 
@@ -66,13 +66,13 @@ class Database:
         return [self._run(*step) for step in steps]
 
     def _run(self, f: str, key: str, value: Any) -> list[Any]:
-        held = self._held.setdefault(int(key), [])
+        values = self._values.setdefault(int(key), [])
         if f != "r":
-            held.append(value)
+            values.append(value)
             return [f, key, value]
         if self._write == "append":
-            return [f, key, held[:]]
-        return [f, key, held[-1] if held else None]
+            return [f, key, values[:]]
+        return [f, key, values[-1] if values else None]
 
 
 def history(transactions: int, write: str, seed: int = 1) -> Iterator[Event]:
@@ -80,31 +80,31 @@ def history(transactions: int, write: str, seed: int = 1) -> Iterator[Event]:
     database = Database(rng, write)
     processes = list(range(CLIENTS))
     waiting: dict[int, tuple[Steps, Steps | None]] = {}
-    """Process -> what it asked for, and the answer once it has taken effect."""
+    """Process -> its request, and the response once the request has taken effect."""
     index = begun = 0
     while begun < transactions or waiting:
-        place = rng.randrange(CLIENTS)
-        process = processes[place]
+        slot = rng.randrange(CLIENTS)
+        process = processes[slot]
         if process not in waiting:
             if begun == transactions:
                 continue
             begun += 1
-            kind, value = EventType.INVOKE, database.ask()
+            kind, value = EventType.INVOKE, database.generate_transaction()
             waiting[process] = value, None
         elif waiting[process][1] is None:
             waiting[process] = waiting[process][0], database.run(waiting[process][0])
             continue
         else:
-            asked, answer = waiting.pop(process)
+            request, response = waiting.pop(process)
             known = rng.random() >= UNKNOWN
-            kind, value = (EventType.OK, answer or []) if known else (EventType.INFO, asked)
-            processes[place] += 0 if known else CLIENTS
+            kind, value = (EventType.OK, response or []) if known else (EventType.INFO, request)
+            processes[slot] += 0 if known else CLIENTS
         yield Event(index=index, time=index * 50_000, process=process, type=kind, f="txn", value=value)
         index += 1
 
 
 def measure(path: Path, model: str) -> dict[str, object]:
-    """Loads and checks in this process. There is no garbage in it, so that nothing is collected meanwhile."""
+    """Loads and checks in this process. The garbage collector is off, because there are no reference cycles."""
     gc.disable()
     began, cpu = time.perf_counter(), time.process_time()
     recorded = decode(path.read_bytes())
@@ -114,7 +114,7 @@ def measure(path: Path, model: str) -> dict[str, object]:
     done = time.perf_counter()
     return {
         "transactions": len(operations),
-        "verdict": result.verdict.value,
+        "verdict": result.verdict.value + ("" if result.details["proven"] else ", not proven"),
         "load_s": round(loaded - began, 2),
         "check_s": round(done - loaded, 2),
         "cpu_s": round(time.process_time() - cpu, 2),
@@ -124,7 +124,7 @@ def measure(path: Path, model: str) -> dict[str, object]:
     }
 
 
-def in_process(transactions: int, model: str) -> dict[str, object]:
+def measure_in_subprocess(transactions: int, model: str) -> dict[str, object]:
     """Generates the history into a temporary file, then measures in a process of its own."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "history.jsonl"
@@ -133,8 +133,8 @@ def in_process(transactions: int, model: str) -> dict[str, object]:
             file.writelines(encode(event) for event in history(transactions, write))
         command = [sys.executable, "-m", "benchmarks.check_transactions", "--measure", model, str(path)]
         done = subprocess.run(command, check=True, capture_output=True)
-        found: dict[str, object] = json.loads(done.stdout)
-        return found
+        result: dict[str, object] = json.loads(done.stdout)
+        return result
 
 
 def main(arguments: list[str]) -> None:
@@ -145,10 +145,10 @@ def main(arguments: list[str]) -> None:
     if arguments[:1] == ["--model"]:
         model, arguments = arguments[1], arguments[2:]
     for size in map(int, arguments) if arguments else SIZES:
-        found = in_process(size, model)
-        print("{transactions:>9,} transactions: load {load_s} s, check {check_s} s".format(**found), end=", ")
-        print("total {total_s} s ({cpu_s} s of CPU), {rate:,} a second,".format(**found), end=" ")
-        print("peak {peak_mb:,} MB, {verdict}".format(**found))
+        result = measure_in_subprocess(size, model)
+        print("{transactions:>9,} transactions: load {load_s} s, check {check_s} s".format(**result), end=", ")
+        print("total {total_s} s ({cpu_s} s of CPU), {rate:,} a second,".format(**result), end=" ")
+        print("peak {peak_mb:,} MB, {verdict}".format(**result))
 
 
 if __name__ == "__main__":

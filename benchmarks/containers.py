@@ -1,7 +1,6 @@
-"""Queues and stacks whose elements repeat, and drains beside other operations.
+"""Generates queue and stack histories with repeated elements and overlapping drains.
 
-An object that works is played to clients that overlap: each operation takes effect at a random moment while it is open.
-Of a history that is `wrong`, two answers have changed places.
+Each operation takes effect at a random point in its interval. In a `wrong` history, two responses are swapped.
 """
 
 from __future__ import annotations
@@ -21,8 +20,9 @@ NAMES: Final = {"fifo-queue": ("enqueue", "dequeue"), "stack": ("push", "pop")}
 
 @dataclass(frozen=True)
 class Mix:
-    """`values`: how many different elements there are, 0: as many as are added. `again`: how often one that was added
-    comes again. `drains`: of what takes out. `unknown`: how many operations have no answer."""
+    """A workload. `values` is the number of distinct elements (0 for unlimited). `again`, `drains` and `unknown` are
+    the probabilities of a repeated element, of a removal being a drain, and of a timeout.
+    """
 
     model: str
     operations: int
@@ -107,11 +107,11 @@ class _Clients:
 
 def history(mix: Mix, seed: int) -> History:
     found = _Clients(mix, seed).run()
-    return _spoilt(found, random.Random(seed)) if mix.wrong else found
+    return _swap_responses(found, random.Random(seed)) if mix.wrong else found
 
 
-def _spoilt(right: History, rng: random.Random) -> History:
-    """With the answers of two neighbours among the takings exchanged that differ, where there are such."""
+def _swap_responses(right: History, rng: random.Random) -> History:
+    """Swaps the responses of two adjacent removals that differ, if there are any."""
     events = list(right.events)
     answers = [at for at, event in enumerate(events) if event.type is EventType.OK and event.f in ("dequeue", "pop")]
     pairs = [

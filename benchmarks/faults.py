@@ -1,13 +1,10 @@
-"""How soon faults are in force, and lifted: five nodes in containers, every variant of every kind that they offer.
+"""Measures how long each fault variant takes to inject and to heal, on five nodes in containers.
 
     python -m benchmarks.faults [--kinds partition,clock] [--rounds 3] [--json FILE]
 
-From when a fault is asked for until it is in force, and until that is proven; and from when its end is asked for until
-that is proven. It is in force when its evidence says so: at the latest when it is proven, but to show what links do to
-packets takes longer than to have them do it. All of it the harness's own way, through the nemesis, one fault at a time,
-on a cluster that has a leader and a client at each node, whose writes keep the logs growing: damage needs something to
-do it to. Ending a fault that took a process away includes starting one that answers. Wanted, of the worst variant's
-median: 0.5 s until in force; 1 s for clocks and disks.
+The nemesis injects one fault at a time into a cluster with a leader and a writing client per node. The times run from
+the request until the fault is active, until it is verified, and until healing is verified. Healing includes restarting
+a stopped process. The target for the slowest variant's median is 0.5 s until active, or 1 s for clocks and disks.
 """
 
 from __future__ import annotations
@@ -42,18 +39,18 @@ from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import Queue
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
-WANTED_S = {"clock": 1.0, "disk": 1.0}
+TARGET_S = {"clock": 1.0, "disk": 1.0}
 WANTED_OTHERS_S = 0.5
 LEADER_S = 30.0
 CALL_TIMEOUT_S = 1.0
 BETWEEN_WRITES_S = 0.05
 FAULT_S = 90.0
-"""Until a fault that was asked for must be in force, or lifted, on a machine that is very busy."""
+"""The timeout for injecting or healing a fault, generous enough for a busy machine."""
 
 
 @dataclass(frozen=True)
 class Row:
-    """Of one variant: medians of seconds, and the slowest."""
+    """The median and worst times of one variant, in seconds."""
 
     kind: str
     variant: str
@@ -66,7 +63,7 @@ class Row:
 
 
 class Events:
-    """The nemesis's events as they come: `completed` waits for one."""
+    """Collects nemesis events, and lets the benchmark wait for a completion."""
 
     def __init__(self, world: RealWorld) -> None:
         self._world = world
@@ -79,7 +76,7 @@ class Events:
         return event
 
     def next_fault(self) -> str:
-        """An id that is not taken."""
+        """Returns an unused fault id."""
         return f"f{len(self._events)}"
 
     async def completed(self, fault: str, action: str) -> Event:
@@ -90,7 +87,7 @@ class Events:
         return event
 
     def seconds(self, event: Event) -> float:
-        """From its invoke on: a fault that was drawn again is measured by the draw that took effect."""
+        """Returns the time since the invocation. A retried fault is timed from the attempt that took effect."""
         (asked,) = [
             other
             for other in self._events
@@ -177,7 +174,7 @@ async def _row(events: Events, commands: Queue[Command], monitor: Monitor, kind:
 
 
 def in_force_after_s(event: Event) -> float | None:
-    """Where the evidence tells it."""
+    """Returns the time until the fault was active, if the evidence records it."""
     return (event.evidence or {}).get(IN_FORCE)
 
 
@@ -188,12 +185,12 @@ async def _leader(monitor: Monitor) -> None:
 
 
 def table(rows: Sequence[Row]) -> str:
-    """One line a kind: of its worst variant."""
+    """Formats the slowest variant of each kind."""
     lines = []
     for kind in dict.fromkeys(row.kind for row in rows):
         own = [row for row in rows if row.kind == kind]
         worst = max(own, key=lambda row: row.in_force_s)
-        wanted_s = WANTED_S.get(kind, WANTED_OTHERS_S)
+        target_s = TARGET_S.get(kind, WANTED_OTHERS_S)
         lines.append(
             [
                 kind,
@@ -201,8 +198,8 @@ def table(rows: Sequence[Row]) -> str:
                 worst.in_force_s,
                 worst.variant,
                 max(row.in_force_worst_s for row in own),
-                wanted_s,
-                "yes" if worst.in_force_s <= wanted_s else "no",
+                target_s,
+                "yes" if worst.in_force_s <= target_s else "no",
                 max(row.proven_s for row in own),
                 median(row.lifted_s for row in own),
                 max(row.lifted_s for row in own),

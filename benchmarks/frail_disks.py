@@ -1,11 +1,9 @@
-"""What disks that can fail cost: throughput of five nodes in containers whose data lie on them, beside the same nodes
-with their data on a plain volume, in one run: the ratio is what counts.
+"""Compares the throughput of five containerized nodes on fault-injecting disks with that on a plain volume.
 
     python -m benchmarks.frail_disks [--seconds 4] [--clients 50] [--rounds 3]
 
-Both are measured in turns on the same containers, since the machine may have other work; each turn is a fresh cluster
-with empty files. Half of the operations are writes. It also tells how long a fault of the disks takes, from being asked
-for on all nodes to being proven: at most a second is wanted.
+The two alternate on the same containers, each time with a fresh cluster. Half of the operations are writes. It also
+measures the time to inject and verify a disk fault on all nodes; the target is one second.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 
 PLAIN = f"{IMAGE.logs}/data"
-"""On the volume for logs, which lies beside the one that the disks keep things on."""
+"""A data directory on the log volume, which bypasses the fault-injecting disk."""
 
 
 async def main() -> None:

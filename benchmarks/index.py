@@ -1,7 +1,7 @@
-"""What the index of a results folder costs, and what it saves: python -m benchmarks.index [RUNS]
+"""Measures building and querying the run index: python -m benchmarks.index [RUNS]
 
-Compared with reading every run's folder, which is what it does to be made. CPU time, so that others on the machine do
-not count; the folders are in memory where there is /dev/shm.
+Building reads every run directory, so it is also the baseline for a query without an index. Times are CPU time, and the
+directories are in /dev/shm if it exists.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def main() -> None:
                 "updated, nothing has changed": index.update,
                 "all runs": index.runs,
                 "the newest 100 invalid ones": lambda: index.runs(Filters(verdict="invalid"), newest=100),
-                "a text in contradictions": lambda: index.runs(Filters(text="read 41")),
+                "text search": lambda: index.runs(Filters(text="read 41")),
                 "two letters": lambda: index.runs(Filters(text="41")),
                 "all failures": index.failures,
             }

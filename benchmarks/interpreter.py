@@ -1,11 +1,10 @@
-"""How fast interpreter and recorder are: a client that answers at once, a history on disk, one core.
+"""Measures the throughput of the interpreter and recorder, with a client that responds immediately.
 
     python -m benchmarks.interpreter [--operations 50000] [--concurrency 10] [--rounds 3] [--floor 20000]
 
-Two generators are measured: a plain one, and one shaped like a real run's (reserved threads, independent keys, a mix of
-functions, a time limit). The best of some rounds counts, by the clock and by the processor time that was used: they
-are the same on an idle machine, and the second says on a busy one what an idle one would do. Exits with 1 when by
-processor time the slower generator does fewer operations a second than the floor.
+It uses a plain generator and a realistic one (reserved threads, independent keys, mixed functions, a time limit). The
+best round counts, in wall-clock and CPU time. It exits with 1 if the slower generator's rate per CPU second is below
+the floor.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from raftstorm.harness.world.real import RealWorld
 
 
 class Instant:
-    """Answers at once."""
+    """A client that responds immediately."""
 
     async def invoke(self, invocation: Invocation) -> Completion:
         return Completion(type=EventType.OK, value=1, node="n1", log_index=1)
@@ -66,7 +65,7 @@ def realistic(operations: int) -> gen.Generator:
 
 
 async def measure(generator: gen.Generator, concurrency: int) -> tuple[float, float]:
-    """Operations a second, by the clock and by processor time."""
+    """Operations a second, by the clock and by CPU time."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "history.jsonl"
         world = RealWorld(0)
@@ -93,9 +92,9 @@ def main() -> int:
     slowest = float("inf")
     for name, make in (("plain", plain), ("realistic", realistic)):
         rounds = [asyncio.run(measure(make(options.operations), options.concurrency)) for _ in range(options.rounds)]
-        by_clock, by_processor = (max(speeds) for speeds in zip(*rounds, strict=True))
-        slowest = min(slowest, by_processor)
-        print(f"{name:10} {by_clock:>10,.0f} operations/s {by_processor:>10,.0f} by processor time")
+        by_clock, by_cpu = (max(speeds) for speeds in zip(*rounds, strict=True))
+        slowest = min(slowest, by_cpu)
+        print(f"{name:10} {by_clock:>10,.0f} operations/s {by_cpu:>10,.0f} by CPU time")
     return 0 if slowest >= options.floor else 1
 
 

@@ -1,10 +1,10 @@
-"""What `raftstorm live` costs beside its run, and how soon it shows what has happened.
+"""Measures the CPU use and latency of the `raftstorm live` screen.
 
     python -m benchmarks.live_screen [--seconds 60]
 
-A session with five local nodes in a terminal of 80x24, under its usual load. Measured: the processor time of the screen
-and of the process that judges meanwhile; and from the key `k` until the screen shows that the leader no longer answers.
-Wanted: a screen that takes less than 5 percent of a core, and shows what happens within a second.
+The session has five local nodes under the default load, in an 80x24 terminal. It reports the CPU time of the screen and
+the background checker, and the time from pressing `k` until the leader is shown as down. The targets are 5% of a core
+and one second.
 """
 
 from __future__ import annotations
@@ -41,20 +41,20 @@ def shown_after_s(terminal: int, wanted: str) -> float:
 
 
 def watch(terminal: int, seconds: float) -> None:
-    """As a terminal does, which takes what is drawn."""
+    """Consumes the screen's output, as a terminal would."""
     ends = time.monotonic() + seconds
     while (left := ends - time.monotonic()) > 0:
         if select([terminal], [], [], left)[0]:
             os.read(terminal, 1 << 16)
 
 
-def processor_s(pid: int) -> float:
+def cpu_s(pid: int) -> float:
     times = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(times[11]) + int(times[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def judge_of(folder: str) -> int:
-    """The process that judges the session in this folder."""
+def find_checker_process(folder: str) -> int:
+    """Finds the background checker process of the session in this directory."""
     for command in Path("/proc").glob("[0-9]*/cmdline"):
         with suppress(OSError):
             words = command.read_bytes().decode(errors="replace").split("\0")
@@ -74,10 +74,10 @@ def measure(folder: str, seconds: float) -> list[tuple[str, str]]:
     ) as process:
         shown_after_s(terminal, "leads term")
         watch(terminal, 5)
-        both = (process.pid, judge_of(results))
-        before = [processor_s(pid) for pid in both]
+        both = (process.pid, find_checker_process(results))
+        before = [cpu_s(pid) for pid in both]
         watch(terminal, seconds)
-        screen, judge = (processor_s(pid) - spent for pid, spent in zip(both, before, strict=True))
+        screen, judge = (cpu_s(pid) - spent for pid, spent in zip(both, before, strict=True))
         shown = []
         for _ in range(ROUNDS):
             os.write(terminal, b"k")
@@ -102,7 +102,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as folder:
         rows = measure(folder, parser.parse_args().seconds)
     print(tabulate(rows))
-    print(f"load of the machine: {os.getloadavg()[0]:.1f} on {os.cpu_count()} CPUs")
+    print(f"load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} CPUs")
 
 
 if __name__ == "__main__":

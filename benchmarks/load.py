@@ -1,7 +1,7 @@
-"""A load generator for anything that speaks JSON lines: closed-loop clients over given addresses.
+"""A closed-loop load generator for JSON-lines servers.
 
-Client c keeps to address c mod n and has one request in the air. It costs as little as it can, since it shares the
-machine with what it measures.
+Client c uses address c mod n and has one request in flight. It is kept cheap, because it shares the machine with the
+system being measured.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Load(NamedTuple):
 
 
 class Measured(NamedTuple):
-    """Operations acknowledged in `seconds`, after warming up; latencies in seconds, sorted."""
+    """The operations acknowledged in `seconds` after the warm-up, and their sorted latencies in seconds."""
 
     ok: int
     refused: int
@@ -41,7 +41,7 @@ class Measured(NamedTuple):
 
 
 class _Client(asyncio.Protocol):
-    """`begins` and `ends` bound, in monotonic seconds, what counts."""
+    """One connection. Only responses between the monotonic times `begins` and `ends` are counted."""
 
     def __init__(self, number: int, load: Load, begins: float) -> None:
         self._number = number
@@ -72,7 +72,7 @@ class _Client(asyncio.Protocol):
             self.done.set_exception(error or ConnectionError("the server closed the connection"))
 
     def _line(self, line: bytes) -> None:
-        """The hello, or the answer to the request in the air."""
+        """Handles the server's greeting, or the response to the request in flight."""
         now = time.monotonic()
         if self._requests > 0 and self._begins <= now < self._ends:
             if json.loads(line)["ok"]:

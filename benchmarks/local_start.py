@@ -1,10 +1,9 @@
-"""How soon a local cluster has a leader: from the command until the first operation may be recorded.
+"""Measures the time from starting `raftstorm run` until a local cluster has a leader.
 
     python -m benchmarks.local_start [--rounds 5] [--nodes 5]
 
-Each round is a run as a user makes it, in a process of its own and a folder of its own. Its history is opened when a
-leader has been seen, and that is the moment that is taken. Beside it: the time until the command had read its options
-and made the run's folder, which is what importing costs. Wanted: a median of 2 s from the command to the leader.
+Each round is a new process, timed until its history file is created. The time until the run directory exists shows the
+cost of imports. The target is a median of 2 s.
 """
 
 from __future__ import annotations
@@ -20,14 +19,14 @@ from statistics import median
 
 from tabulate import tabulate
 
-WANTED_S = 2.0
+TARGET_S = 2.0
 DEADLINE_S = 120.0
 LOOK_S = 0.005
 NAME = "measured"
 
 
 def measure(nodes: int) -> tuple[float, float]:
-    """Seconds until the run's folder is there, and until a leader is."""
+    """Returns the seconds until the run directory exists, and until there is a leader."""
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as folder:
         options = ["--cluster", "local", "--nodes", str(nodes), "--nemesis", "none", "--time-limit", "1"]
         began = time.monotonic()
@@ -70,8 +69,8 @@ def main() -> None:
     ]
     print(tabulate(rows, headers=["seconds until", "median", "least", "most"]))
     leader_s = median(leader for _, leader in measured)
-    print(f"load of the machine: {load:.1f} on {os.cpu_count()} CPUs")
-    print(f"a leader within {WANTED_S:g} s: {'yes' if leader_s <= WANTED_S else 'NO'}")
+    print(f"load average: {load:.1f} on {os.cpu_count()} CPUs")
+    print(f"a leader within {TARGET_S:g} s: {'yes' if leader_s <= TARGET_S else 'NO'}")
 
 
 if __name__ == "__main__":

@@ -1,15 +1,12 @@
-"""The node's own work for each request, beside that of an older version of it, in one run.
+"""Measures the bundled node's CPU time per request, optionally against an earlier commit.
 
     python -m benchmarks.node_step [--against COMMIT] [--operations 20000] [--pairs 7]
 
-Three whole nodes in one process, without sockets, disks or waiting: effects of one are inputs of the others at once,
-and every sync is done when it is asked for. So this is the CPU time of raft/, replica/, storage/ and driver/ alone.
-Half of the requests are writes, a quarter linearizable reads, a quarter sequential reads, 16 in each turn, through all
-nodes.
+Three nodes run in one process with instant messages and syncs, so only raft/, replica/, storage/ and driver/ are
+measured. Requests come in batches of 16: half writes, a quarter linearizable reads and a quarter sequential reads.
 
-With --against, that commit is checked out in a temporary worktree, and the two are measured in turns, each time in a
-process of its own. The ratio of each pair is taken, since the machine may have other work: above 1, this one is slower.
-Beside the time, the bytecodes that the node's own code runs for each request are counted, which is the same every time.
+With --against, the commit is checked out in a temporary worktree and the two versions alternate. A ratio above 1 means
+that the current version is slower. Executed bytecodes are counted too, since that number is deterministic.
 """
 
 from __future__ import annotations
@@ -72,7 +69,7 @@ class Nodes:
                     self.answered += 1
 
     def run(self) -> None:
-        """Until nothing is left to do."""
+        """Delivers messages until the nodes are idle."""
         while self._work:
             name, sender, what = self._work.popleft()
             node = self.nodes[name]
@@ -80,7 +77,7 @@ class Nodes:
             self.carry_out(name, effects)
 
     def turn(self, number: int) -> None:
-        """TURN requests at once, through one node, and a millisecond."""
+        """Sends TURN requests to one node and advances time by a millisecond."""
         name = NAMES[number % len(NAMES)]
         node = self.nodes[name]
         for place in range(TURN):
@@ -106,7 +103,7 @@ def _request(number: int, place: int) -> dict[str, Any]:
 
 
 def work(operations: int) -> float:
-    """CPU seconds."""
+    """Returns the CPU seconds used."""
     nodes = Nodes()
     began = time.process_time()
     for number in range(operations // TURN):
@@ -117,7 +114,7 @@ def work(operations: int) -> float:
 
 
 def count(operations: int) -> float:
-    """Bytecodes of the node's code."""
+    """Counts the bytecodes executed in the node's code."""
     nodes = Nodes()
     counted = 0
 
@@ -148,7 +145,7 @@ def checked_out(commit: str) -> Iterator[Path]:
 
 
 def measured(tree: Path, operations: int, what: str = "work") -> float:
-    """In a process of its own, with the node of that tree."""
+    """Measures the node of the given source tree in a new process."""
     command = [sys.executable, __file__, "--worker", what, "--operations", str(operations)]
     environment = {**os.environ, "PYTHONPATH": str(tree)}
     done = subprocess.run(command, env=environment, cwd=tree, check=True, capture_output=True, text=True)
@@ -174,12 +171,12 @@ def main() -> None:
         print(f"{1e6 * median(took) / options.operations:.1f} us of CPU an operation")
     else:
         with checked_out(options.against) as tree:
-            give_common_name(tree)
+            add_package_alias(tree)
             compare(tree, options.operations, options.pairs)
 
 
-def give_common_name(tree: Path) -> None:
-    """Versions whose folders have no common name yet get it."""
+def add_package_alias(tree: Path) -> None:
+    """Adds the raftstorm package to versions that predate it."""
     package = tree / "raftstorm"
     if not package.exists():
         package.mkdir()

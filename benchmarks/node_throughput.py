@@ -1,14 +1,12 @@
-"""Throughput of five nodes beside that of a bare server, in one run: the ratio is what counts.
+"""Compares the throughput of five Raft nodes with that of a server without Raft.
 
     python -m benchmarks.node_throughput [--docker] [--seconds 4] [--clients 50] [--profile FOLDER]
 
-Five nodes, each with its data folder, fsync on; 50 clients spread over all nodes, half linearizable reads, half writes.
-Beside it `benchmarks.bare_server` in both its arrangements: relayed has the node's hops and no replication, replicating
-the least replication and no hops. They are measured in turns, since the machine may have other work. Wanted: half of
-the relayed server, and 1,500 acknowledged operations a second on two cores.
+50 clients are spread over the nodes, with fsync on; half of the operations are linearizable reads and half writes.
+Measurements alternate with both arrangements of bare_server.py. The targets are half of the relayed server's rate, and
+1,500 operations per second on two cores.
 
-Without --docker all are processes on loopback. With it the nodes and the relayed server live in containers, as in a
-run; the replicating server stays on loopback.
+With --docker, the nodes and the relayed server run in containers. Everything else runs on loopback.
 """
 
 from __future__ import annotations
@@ -43,7 +41,7 @@ BARE = [sys.executable, "-m", "benchmarks.bare_server"]
 
 @contextlib.contextmanager
 def processes(commands: Sequence[Sequence[str]], folder: Path) -> Iterator[list[subprocess.Popen[str]]]:
-    """Runs the commands with a pipe from their stdout; stops them in the end."""
+    """Starts the commands with piped output, and stops them on exit."""
     running: list[subprocess.Popen[str]] = []
     try:
         for number, command in enumerate(commands):
@@ -81,7 +79,7 @@ def _configure(folder: Path, nodes: int) -> tuple[list[Path], list[Address]]:
 
 
 def wait_for_leader(addresses: Sequence[Address]) -> None:
-    """Until every node knows one. Raises TimeoutError."""
+    """Waits until every node knows a leader. Raises TimeoutError."""
     deadline = time.monotonic() + ELECTION_DEADLINE_S
     for host, port in addresses:
         while not _knows_leader(host, port):

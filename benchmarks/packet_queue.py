@@ -1,11 +1,9 @@
-"""What the queue costs by which packets are hindered: throughput of five nodes in containers with every link in a queue
-that lets all packets go unchanged, beside the same nodes without one, in one run: the ratio is what counts.
+"""Measures the overhead of the packet queue used for link faults, on five nodes in containers.
 
     python -m benchmarks.packet_queue [--seconds 4] [--clients 50] [--rounds 5]
 
-Both are measured in turns on the same cluster, each round in the other order, since the machine may have other work and
-the nodes' logs grow. Where it has a lot, processor time for each operation tells more: of all that runs on the nodes,
-and of the clients. Wanted: 0.8 of the throughput without a queue.
+It compares throughput with and without a pass-through queue on every link, alternating the order to cancel drift. On a
+busy machine, the CPU time per operation is more reliable. The target is 0.8 of the throughput without a queue.
 """
 
 from __future__ import annotations
@@ -58,7 +56,7 @@ async def main() -> None:
             rates.append(slow.rate / free.rate)
             costs.append(free_ms / slow_ms)
             print(f"{_line('without', free, free_ms)} | {_line('queued', slow, slow_ms)} | {rates[-1]:.2f}", flush=True)
-        print(f"medians of {len(rates)}: {median(rates):.2f} of the throughput, {median(costs):.2f} by processor time")
+        print(f"medians of {len(rates)}: {median(rates):.2f} of the throughput, {median(costs):.2f} by CPU time")
     finally:
         await cluster.down()
 

@@ -1,8 +1,7 @@
-"""Porcupine beside us, in the same run: the checker in Go that ours is measured against.
+"""Runs Porcupine (github.com/anishathalye/porcupine) on the same histories, for side-by-side measurements.
 
-It is built where Go and its source are: `--porcupine FOLDER` names a checkout of github.com/anishathalye/porcupine (its
-home on the web, or a mirror). The program around it is in porcupine/, built in a temporary folder. Without Go or
-the checkout a benchmark uses the figures that were once measured, and says so.
+`--porcupine EXECUTABLE` names a ready-made program with the interface described in porcupine/main.go. Without it, the
+benchmarks omit the comparison.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ import os
 import resource
 import shutil
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -21,50 +21,40 @@ from typing import Any, Final
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 
-PROGRAM: Final = Path(__file__).parent / "porcupine"
-RECORDED: Final = {1_000: 0.11, 10_000: 4.3, 30_000: 48.0}
-"""Operations on one register, 10 clients, distinct values -> seconds, once measured on two cores."""
 OUT_OF_MEMORY: Final = "out of memory"
 MEMORY_SHARE: Final = 0.7
-"""Of this machine's, that it may have: without a bound it takes all, and the system ends whatever it likes."""
-GO_MOD: Final = """module benchmark
-
-go 1.16
-
-require github.com/anishathalye/porcupine v0.0.0
-
-replace github.com/anishathalye/porcupine => {checkout}
-"""
+"""The peer's share of the machine's memory. Without a limit it can trigger the OOM killer."""
 
 
 @dataclass(frozen=True)
-class Said:
-    """`answer`: true, false, unknown (out of time), or OUT_OF_MEMORY."""
-
-    answer: str
+class Measurement:
+    verdict: str
+    """true, false, unknown (timed out) or OUT_OF_MEMORY."""
     seconds: float
-    own_s: float
-    """Of the process itself, on all processors: what is left when others use the machine as well."""
+    cpu_s: float
 
 
 @dataclass(frozen=True)
 class Porcupine:
-    program: Path
-    folder: Path
+    program: str
 
-    def judge(self, histories: Sequence[History], limit_s: float, model: str = "register") -> list[Said]:
-        """One answer for each history, which is one object's."""
+    def check(self, histories: Sequence[History], limit_s: float, model: str = "register") -> list[Measurement]:
+        """Checks each history as a single object."""
         lines = events_of_register if model == "register" else events_of_container
-        paths = [self.folder / f"{number}.txt" for number in range(len(histories))]
-        for path, history in zip(paths, histories, strict=True):
-            path.write_text("".join(f"{line}\n" for line in lines(history)))
-        command = [str(self.program), f"{limit_s}s", model, *map(str, paths)]
-        began = time.perf_counter()
-        done = subprocess.run(command, check=False, capture_output=True, text=True, preexec_fn=_bound_memory)
+        with tempfile.TemporaryDirectory() as directory:
+            paths = [Path(directory, f"{number}.txt") for number in range(len(histories))]
+            for path, history in zip(paths, histories, strict=True):
+                path.write_text("".join(f"{line}\n" for line in lines(history)))
+            command = [self.program, f"{limit_s}s", model, *map(str, paths)]
+            began = time.perf_counter()
+            done = subprocess.run(command, check=False, capture_output=True, text=True, preexec_fn=_bound_memory)
         if done.returncode != 0 and len(histories) == 1 and "out of memory" in done.stderr:
-            return [Said(OUT_OF_MEMORY, time.perf_counter() - began, float("nan"))]
+            return [Measurement(OUT_OF_MEMORY, time.perf_counter() - began, float("nan"))]
         done.check_returncode()
-        return [Said(answer, float(took), float(own)) for answer, took, own in map(str.split, done.stdout.splitlines())]
+        return [
+            Measurement(verdict, float(wall), float(cpu))
+            for verdict, wall, cpu in map(str.split, done.stdout.splitlines())
+        ]
 
 
 def _bound_memory() -> None:
@@ -74,32 +64,22 @@ def _bound_memory() -> None:
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--porcupine", type=Path, metavar="FOLDER", help="a checkout of anishathalye/porcupine")
+    parser.add_argument("--porcupine", type=_locate, metavar="EXECUTABLE", help="the peer checker to compare with")
 
 
-def build(checkout: Path | None, folder: Path) -> Porcupine | str:
-    """Porcupine, built in `folder`; or why there is none."""
-    if checkout is None:
-        return "no --porcupine FOLDER was given"
-    if shutil.which("go") is None:
-        return "Go is not installed"
-    source = folder / "source"
-    shutil.copytree(PROGRAM, source)
-    (source / "go.mod").write_text(GO_MOD.format(checkout=checkout.resolve()))
-    command = ["go", "build", "-o", str(folder / "porcupine"), "."]
-    done = subprocess.run(command, cwd=source, capture_output=True, text=True)
-    if done.returncode != 0:
-        return f"it does not build: {done.stderr.strip()}"
-    return Porcupine(folder / "porcupine", folder)
+def _locate(name: str) -> Porcupine:
+    program = shutil.which(name)
+    if program is None:
+        raise argparse.ArgumentTypeError(f"{name} is not an executable file")
+    return Porcupine(program)
 
 
 def events_of_register(history: History) -> Iterator[str]:
-    """In the form of porcupine/register.go. What is unknown returns at the end, which is how
-    Porcupine takes an operation that may happen at any time; reads without an answer are left out."""
+    """Encodes a register history for porcupine/register.go. Indeterminate writes return at the end of the history."""
     moments: list[tuple[int, str]] = []
     for op in history.operations:
-        said = op.outcome is EventType.OK if op.f == "read" else op.outcome is not EventType.FAIL or op.f == "cas"
-        if not said:
+        relevant = op.outcome is EventType.OK if op.f == "read" else op.outcome is not EventType.FAIL or op.f == "cas"
+        if not relevant:
             continue
         a, b = op.value if op.f == "cas" else (op.value, None)
         moments.append((op.invoked, f"call {op.invoked} {op.f} {_word(a)} {_word(b)}"))
@@ -108,7 +88,7 @@ def events_of_register(history: History) -> Iterator[str]:
 
 
 def events_of_container(history: History) -> Iterator[str]:
-    """Of a queue or stack, in the form of porcupine/containers.go."""
+    """Encodes a queue or stack history for porcupine/containers.go."""
     moments: list[tuple[int, str]] = []
     for op in history.operations:
         if op.outcome is EventType.FAIL:
@@ -126,7 +106,7 @@ def _outcome(op: Operation) -> str:
     if op.outcome is EventType.INFO:
         return "unknown ?"
     if op.outcome is EventType.FAIL:
-        return "no ?"  # A compare-and-set that failed did not match: what etcd's histories of 2014 mean by it.
+        return "no ?"  # In the recorded etcd histories, a failed compare-and-set means a mismatch.
     if op.f == "cas" and not op.matched:
         assert op.completion is not None
         return f"no {_word(op.completion.actual)}"

@@ -1,10 +1,10 @@
-"""How long reads take to be graded, at every level, and how much memory it takes.
+"""Measures the time and memory needed to grade reads at every consistency level.
 
-`python -m benchmarks.read_consistency [operations ...]` prints one line for each case (100,000 operations where none
-are named): 10 and 500 clients on five keys at a time, 200 operations a key, three of five reads, from nodes that apply
-one log at their own pace. Reads that wait do so for what their client has seen, others do not. Where one answer in ten
-is lost, thousands of sessions come and go. No log index is reported, so everything is decided by values. Each case runs
-in a process of its own, whose peak memory is what getrusage says of it.
+    python -m benchmarks.read_consistency [operations ...]
+
+10 or 500 clients use five keys at a time, with 200 operations per key and 60% reads, on nodes that apply one log at
+different speeds. Reads are sequential or stale. One case loses a tenth of the responses, which creates thousands of
+sessions. No log indexes are reported. Each case runs in a new process.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ CASES: Final = (
 
 
 class Cluster:
-    """One log, and nodes that have applied a beginning of it."""
+    """A log, and nodes that have each applied a prefix of it."""
 
     def __init__(self, rng: random.Random) -> None:
         self.log: list[tuple[str, int]] = []
@@ -51,7 +51,7 @@ class Cluster:
         return len(self.log)
 
     def read(self, node: int, key: str, least: int) -> tuple[int | None, int]:
-        """The value, and the index that the node has applied: at least `least`."""
+        """Returns a value and the node's applied index, which is at least `least`."""
         self._apply(node, least)
         return self._states[node].get(key), self._applied[node]
 

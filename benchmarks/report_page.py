@@ -1,10 +1,9 @@
-"""How soon a report can be read.
+"""Measures how long Chromium takes to draw a report's timeline.
 
     python -m benchmarks.report_page REPORT...
 
-Opens each report.html in Chromium: its size, and the seconds from the request until its timeline is drawn, by the clock
-and of the page's own processor time, which does not depend on what else the machine does. Wanted: within a second for a
-run of 30 s, within two for 100,000 operations.
+It prints each file's size, wall-clock time and CPU time. The targets are one second for a 30 s run, and two seconds for
+100,000 operations.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from tabulate import tabulate
 
 
 def measure(page: Page, report: Path) -> tuple[float, float]:
-    """Seconds by the clock, and of processor time."""
+    """Returns wall-clock and CPU seconds."""
     session = page.context.new_cdp_session(page)
     session.send("Performance.enable", {"timeDomain": "threadTicks"})
     began = time.perf_counter()

@@ -1,5 +1,6 @@
-"""Simulates and judges a run of `raftstorm explore` for each seed that comes in, and tells what it took. `swarm_speed`
-starts one such process for each version that it compares, so this file needs only what older versions have too.
+"""A worker for swarm_speed.py that simulates and checks one run per seed on its input, and prints the timings.
+
+It also runs under older versions, so it may use only what they provide.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from raftstorm.harness.simulation import simulate as simulator
 
 
 def took(seed: int) -> tuple[float, float, float]:
-    """Virtual seconds; seconds of processor time to simulate them, and to judge them."""
+    """Returns virtual seconds, and the CPU seconds for simulating and for checking."""
     plan = read_plan({**DEFAULTS, "swarm": True, "seed": seed})
     began = time.process_time()
     simulated = simulator.simulate(plan)

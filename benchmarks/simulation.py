@@ -1,9 +1,9 @@
-"""How fast the simulator is: five nodes, default workloads, all faults, checks included, on one core.
+"""Measures simulator speed on one core: five nodes, default workloads, checking included.
 
     python -m benchmarks.simulation [--seeds 4] [--time-limit 60]
 
-Virtual seconds for each second of processor time, at 100 and at 20 operations a virtual second, with every kind of
-fault and with a swarm of them. Exits with 1 where it is below what is wanted: 25 times at 100, 50 times at 20.
+It reports virtual seconds per CPU second, with all faults and with random subsets of them. It exits with 1 below the
+targets: 25 at 100 operations per virtual second, and 50 at 20.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ WANTED: Final = {100.0: 25.0, 20.0: 50.0}
 
 
 def verdict_of(simulated: Simulated) -> Verdict:
-    """By all checkers of a run."""
+    """Runs all checkers and returns the merged verdict."""
     history = decode(b"".join(simulated.history))
     return merge(result.verdict for result in judge_simulated(simulated, history))
 
@@ -36,7 +36,7 @@ def plan_of(seed: int, rate: float, time_limit_s: float, swarm: bool) -> Plan:
 
 
 def measure(rate: float, swarm: bool, seeds: int, time_limit_s: float) -> float:
-    """Virtual seconds a second."""
+    """Returns virtual seconds per CPU second."""
     virtual_s = simulating_s = judging_s = 0.0
     verdicts: list[str] = []
     for seed in range(1, seeds + 1):
@@ -62,7 +62,7 @@ def main() -> int:
     options = parser.parse_args()
     if hasattr(os, "sched_setaffinity"):
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
-    verdict_of(simulate(plan_of(1, 20.0, 10.0, True)))  # what is compiled or loaded at first use is not measured
+    verdict_of(simulate(plan_of(1, 20.0, 10.0, True)))  # warm-up
     enough = True
     for rate, wanted in WANTED.items():
         for swarm in (False, True):

@@ -1,8 +1,8 @@
-"""How soon commands begin to work: their own time beside that of Python when it does nothing.
+"""Measures the start-up CPU time of commands, relative to an empty Python program.
 
     python -m benchmarks.start
 
-Each is the least of several runs, so that other work on the machine counts little.
+Each figure is the minimum of several runs.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ HISTORY: Final = """{:process 0, :type :invoke, :f :write, :value 1}
 """
 
 
-def own_s(*arguments: str) -> float:
+def cpu_s(*arguments: str) -> float:
     return min(_once(arguments) for _ in range(TIMES))
 
 
@@ -35,14 +35,14 @@ def _once(arguments: tuple[str, ...]) -> float:
 
 
 def main() -> None:
-    nothing = own_s("-c", "pass")
-    print(f"Python that does nothing: {1000 * nothing:.0f} ms of its own time")
+    nothing = cpu_s("-c", "pass")
+    print(f"Empty Python program: {1000 * nothing:.0f} ms CPU")
     with tempfile.TemporaryDirectory() as name:
         path = Path(name) / "small.edn"
         path.write_text(HISTORY)
         for command in (["--help"], ["--version"], ["check", str(path), "--model", "register"], ["check", "--help"]):
             shown = " ".join(command).replace(str(path), path.name)
-            print(f"raftstorm {shown}: {own_s(*RAFTSTORM, *command) / nothing:.1f} times as long")
+            print(f"raftstorm {shown}: {cpu_s(*RAFTSTORM, *command) / nothing:.1f} times as long")
 
 
 if __name__ == "__main__":

@@ -1,11 +1,10 @@
-"""How fast the runs of `raftstorm explore` are, beside those of an older version, in one run.
+"""Compares the speed of `raftstorm explore` runs with that of an earlier commit.
 
     python -m benchmarks.swarm_speed COMMIT [--seeds 40]
 
-Virtual seconds for each second of processor time, over all seeds, checkers included. That commit is checked out in a
-temporary worktree. Each version has a process of its own, and only one of them works at a time: for each seed first the
-one, then the other, and for the next seed the other way round. A seed stands for different runs in the two, so only
-the sums can be compared. Above 1, this version is faster. Exits with 1 below 0.9.
+Speed is virtual seconds per CPU second, checking included. The commit is checked out in a temporary worktree, and the
+two versions alternate. A seed may give different runs in each, so only totals are compared. A ratio above 1 means that
+the current version is faster; below 0.9 it exits with 1.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ WANTED: Final = 0.9
 
 
 class Version:
-    """What its runs took until now: virtual seconds, and those of processor time to simulate and to judge them."""
+    """One version's totals: virtual seconds, and CPU seconds for simulating and checking."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
@@ -54,8 +53,7 @@ class Version:
 
 
 def describe(tree: Path) -> None:
-    """What is installed names the workloads and faults of this version. Those of the tree are found first, if they
-    stand beside its package."""
+    """Writes package metadata into the tree, so that its workloads and faults take precedence over installed ones."""
     project = tomllib.loads((tree / "pyproject.toml").read_text("utf-8"))["project"]
     folder = tree / f"{project['name']}-{project['version']}.dist-info"
     folder.mkdir()
@@ -94,7 +92,7 @@ def main() -> int:
         older = stack.enter_context(version(tree))
         newer = stack.enter_context(version(ROOT))
         for one in (older, newer):
-            one.ask(0)  # what is compiled or loaded at first use is not measured
+            one.ask(0)  # warm-up
         for seed in range(1, options.seeds + 1):
             for one in (older, newer) if seed % 2 else (newer, older):
                 one.run(seed)

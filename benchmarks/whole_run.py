@@ -1,9 +1,9 @@
-"""How long a run takes beside the time that its clients have: from the command to the verdict.
+"""Measures the wall-clock time of a whole run, from the command to the verdict.
 
     python -m benchmarks.whole_run [--rounds 3] [--time-limit 60] [--cluster docker] [--nemesis usual]
 
-Each round is a run as a user makes it, in a process of its own and a folder of its own. The node image has to be there:
-building it is not counted. What the phases took is what the run itself noted. Wanted: 75 s for a run of 60 s.
+Each round is a new process, and phase times come from the run's own record. The node image must already be built. The
+target is 75 s for a 60 s run.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from tabulate import tabulate
 
 from raftstorm.harness.cluster.docker.image import ensure
 
-MOST_BESIDE = 0.25
-"""Of the clients' time."""
+MAX_OVERHEAD = 0.25
+"""The allowed overhead, as a fraction of the workload's duration."""
 
 
 def measure(words: Sequence[str]) -> dict[str, float]:
-    """Seconds of each phase, and of all."""
+    """Returns the seconds of each phase and the total."""
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as folder:
         command = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "run", *words, "--json"]
         environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
@@ -58,9 +58,9 @@ def main() -> None:
     rows = [[name, *(round(each[name], 1) if name in each else "" for each in measured)] for name in names]
     print(tabulate(rows, headers=["seconds", *(f"seed {seed}" for seed in range(1, asked.rounds + 1))]))
     all_s = median(next(iter(each.values())) for each in measured)
-    wanted_s = asked.time_limit * (1 + MOST_BESIDE)
-    print(f"load of the machine: {os.getloadavg()[0]:.1f} on {os.cpu_count()} CPUs")
-    print(f"{all_s:.1f} s in all, within {wanted_s:g} s: {'yes' if all_s <= wanted_s else 'NO'}")
+    target_s = asked.time_limit * (1 + MAX_OVERHEAD)
+    print(f"load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} CPUs")
+    print(f"{all_s:.1f} s in all, within {target_s:g} s: {'yes' if all_s <= target_s else 'NO'}")
 
 
 if __name__ == "__main__":

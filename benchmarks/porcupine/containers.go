@@ -12,13 +12,13 @@ import (
 //	return ID yes|unknown V        V: what was taken, elements with commas between them; "-" if there was nothing
 //
 // Elements are whole numbers below 65536. A state is a string with two bytes for each, so that Go compares states and
-// shares their memory by itself. Whatever is unknown returns at the end, where a taking takes what is there, if anything:
+// shares their memory by itself. Drains are atomic here. An indeterminate operation returns at the end, where it acts
 // as if it had never happened.
 var (
-	queue = container(func(inside string) (string, string) { return inside[:width], inside[width:] })
-	stack = container(func(inside string) (string, string) {
-		top := len(inside) - width
-		return inside[top:], inside[:top]
+	queue = container(func(contents string) (string, string) { return contents[:width], contents[width:] })
+	stack = container(func(contents string) (string, string) {
+		top := len(contents) - width
+		return contents[top:], contents[:top]
 	})
 )
 
@@ -35,24 +35,24 @@ type taken struct {
 }
 
 // take gives the next element of a container that is not empty, and what is left without it.
-func container(take func(inside string) (next, rest string)) object {
+func container(take func(contents string) (next, rest string)) object {
 	step := func(state, input, output interface{}) (bool, interface{}) {
-		inside, in, out := state.(string), input.(change), output.(taken)
+		contents, in, out := state.(string), input.(change), output.(taken)
 		switch {
 		case in.op == "add":
-			return true, inside + in.added
+			return true, contents + in.added
 		case in.op == "drain":
-			return !out.known || out.elements == inside, ""
-		case inside == "":
-			return !out.known || out.elements == "", inside
+			return !out.known || out.elements == contents, ""
+		case contents == "":
+			return !out.known || out.elements == "", contents
 		}
-		next, rest := take(inside)
+		next, rest := take(contents)
 		return !out.known || out.elements == next, rest
 	}
 	return object{
-		model:    porcupine.Model{Init: func() interface{} { return "" }, Step: step},
-		asked:    func(words []string) interface{} { return change{words[0], elements(words[1])} },
-		answered: func(outcome, word string) interface{} { return taken{outcome == "yes", elements(word)} },
+		model:       porcupine.Model{Init: func() interface{} { return "" }, Step: step},
+		parseCall:   func(words []string) interface{} { return change{words[0], elements(words[1])} },
+		parseReturn: func(outcome, word string) interface{} { return taken{outcome == "yes", elements(word)} },
 	}
 }
 

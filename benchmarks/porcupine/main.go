@@ -1,13 +1,13 @@
-// Judges histories of one object with Porcupine (github.com/anishathalye/porcupine), and says how long each took.
+// Checks histories of one object with Porcupine (github.com/anishathalye/porcupine) and reports the time for each.
 //
-// benchmarks/peer.py builds and feeds it: `porcupine LIMIT MODEL FILE...`. Each file has one event a line, in recorded
-// order. What its words mean is up to the model (register.go, containers.go):
+// This is the interface that benchmarks/peer.py expects: `EXECUTABLE LIMIT MODEL FILE...`. Each file has one event per
+// line, in recorded order. The model defines the meaning of the words (register.go, containers.go):
 //
 //	call ID WORD...
 //	return ID yes|no|unknown WORD
 //
-// Answers, one line a file: true, false or unknown, and the seconds that Porcupine took, on the clock and of the process
-// itself. Reading the file is left out, and so is the first history's first time: whatever starts slowly has started.
+// The output has one line per file: true, false or unknown, then wall-clock seconds and CPU seconds. Parsing and a
+// warm-up run are excluded.
 package main
 
 import (
@@ -26,9 +26,9 @@ const warmUp = 100 * time.Millisecond
 
 // How a model reads the words of its events.
 type object struct {
-	model    porcupine.Model
-	asked    func(words []string) interface{}
-	answered func(outcome, word string) interface{}
+	model       porcupine.Model
+	parseCall   func(words []string) interface{}
+	parseReturn func(outcome, word string) interface{}
 }
 
 var objects = map[string]object{"register": register, "fifo-queue": queue, "stack": stack}
@@ -45,9 +45,9 @@ func event(of object, line string) porcupine.Event {
 	words := strings.Fields(line)
 	id := number(words[1])
 	if words[0] == "call" {
-		return porcupine.Event{Kind: porcupine.CallEvent, Value: of.asked(words[2:]), Id: id}
+		return porcupine.Event{Kind: porcupine.CallEvent, Value: of.parseCall(words[2:]), Id: id}
 	}
-	return porcupine.Event{Kind: porcupine.ReturnEvent, Value: of.answered(words[2], words[3]), Id: id}
+	return porcupine.Event{Kind: porcupine.ReturnEvent, Value: of.parseReturn(words[2], words[3]), Id: id}
 }
 
 func load(of object, path string) []porcupine.Event {
@@ -67,7 +67,7 @@ func load(of object, path string) []porcupine.Event {
 	return events
 }
 
-func own() float64 {
+func cpuSeconds() float64 {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 		panic(err)
@@ -89,13 +89,13 @@ func main() {
 		if at == 0 {
 			porcupine.CheckEventsTimeout(of.model, events, warmUp)
 		}
-		began, ownBegan := time.Now(), own()
+		began, cpuBegan := time.Now(), cpuSeconds()
 		result := porcupine.CheckEventsTimeout(of.model, events, limit)
 		took := time.Since(began).Seconds()
-		said := map[porcupine.CheckResult]string{porcupine.Ok: "true", porcupine.Illegal: "false"}[result]
-		if said == "" {
-			said = "unknown"
+		verdict := map[porcupine.CheckResult]string{porcupine.Ok: "true", porcupine.Illegal: "false"}[result]
+		if verdict == "" {
+			verdict = "unknown"
 		}
-		fmt.Println(said, took, own()-ownBegan)
+		fmt.Println(verdict, took, cpuSeconds()-cpuBegan)
 	}
 }

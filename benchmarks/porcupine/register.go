@@ -17,15 +17,15 @@ var register = object{
 		Init: func() interface{} { return initial },
 		Step: stepRegister,
 	},
-	asked: func(words []string) interface{} {
+	parseCall: func(words []string) interface{} {
 		return access{words[0], value(words[1]), value(words[2])}
 	},
-	answered: func(outcome, word string) interface{} { return seen{outcome, value(word)} },
+	parseReturn: func(outcome, word string) interface{} { return seen{outcome, value(word)} },
 }
 
 const (
-	initial = math.MinInt
-	anybody = math.MinInt + 1
+	initial  = math.MinInt
+	anyValue = math.MinInt + 1
 )
 
 type access struct {
@@ -55,7 +55,7 @@ func stepRegister(state, input, output interface{}) (bool, interface{}) {
 	case "yes":
 		return matches, after
 	case "no":
-		return !matches && (out.value == anybody || out.value == now), now
+		return !matches && (out.value == anyValue || out.value == now), now
 	}
 	return true, after
 }
@@ -65,7 +65,7 @@ func value(word string) int {
 	case "-":
 		return initial
 	case "?":
-		return anybody
+		return anyValue
 	}
 	return number(word)
 }

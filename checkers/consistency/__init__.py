@@ -1,13 +1,13 @@
-"""Read consistency, graded: which level the reads of each mode reach, and how stale they were. Reading order:
+"""Determines the consistency level that each read mode achieves, and how stale its reads are. Reading order:
 
-1. levels.py         what the levels mean, and which follow from which
-2. record.py         writes, reads and their sources
-3. pasts.py          what each read must have seen, level by level
-4. write_order.py    whether one key's writes can be ordered that way; one_order.py: all keys together
-5. refute.py         combines the two; explain.py, shrink.py, words.py: from a cycle to words
-6. sequential.py     the level that is NP-complete; eventual.py: the one about the end of a history
-7. staleness.py      milliseconds and versions
-8. grade.py          one mode; checker.py: all of them, compared with their promises
+1. levels.py: definitions of the levels
+2. record.py: the write that each read returned
+3. pasts.py: the writes that each level requires a read to see
+4. write_order.py, one_order.py: ordering the writes of one key, and of all keys
+5. refute.py: combines these; explain.py, shrink.py, words.py: counterexamples
+6. sequential.py, eventual.py: the two levels that need their own methods
+7. staleness.py: staleness in milliseconds and versions
+8. grade.py: all levels for one mode; checker.py: the entry point
 """
 
 from raftstorm.checkers.consistency.checker import Promises, ReadConsistency

@@ -1,4 +1,4 @@
-"""The checker: the strongest level that the reads of each mode reach, compared with their promise."""
+"""The read-consistency checker, which compares the levels that each read mode achieves with its guarantees."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 Promises = Mapping[str | None, Collection[Level]]
-"""Read mode (None: reads without one) -> the levels that it promises."""
+"""The levels guaranteed by each read mode. The key None stands for reads without a mode."""
 
 _WORDS: Final = {True: "yes", False: "no", None: "unknown"}
 
@@ -30,7 +30,7 @@ class Mode:
     promised: Sequence[Level]
     graded: Graded
     staleness: Mapping[str, Any] | None
-    """None if there was no time left to measure it, or nothing to measure."""
+    """Staleness statistics, or None if they timed out or could not be measured."""
 
     @property
     def reached(self) -> list[Level]:
@@ -38,18 +38,18 @@ class Mode:
 
     @property
     def verdict(self) -> Verdict:
-        """Only a history that settled can break eventual consistency; one that ends earlier says nothing about it."""
+        """The mode's verdict. Undecided eventual consistency does not make it unknown."""
         held = [self.graded.findings[level].holds for level in self.promised]
         if False in held:
             return Verdict.INVALID
-        unsaid = [
+        undecided = [
             level for level in self.promised if level is not Level.EVENTUAL and self._finding(level).holds is None
         ]
-        return Verdict.UNKNOWN if unsaid else Verdict.VALID
+        return Verdict.UNKNOWN if undecided else Verdict.VALID
 
     @property
     def more(self) -> bool:
-        """Whether it reached a level that does not follow from its promise."""
+        """True if the mode achieved a level beyond its guarantees."""
         granted = {*self.promised, *(weaker for level in self.promised for weaker in WEAKER[level])}
         return any(finding.holds for level, finding in self.graded.findings.items() if level not in granted)
 
@@ -57,7 +57,7 @@ class Mode:
         return self.graded.findings[level]
 
     def broken(self) -> list[Anomaly]:
-        """The contradictions of the promised levels, each once."""
+        """Returns the distinct anomalies that violate the guaranteed levels."""
         found = [
             a for level in self.promised if self._finding(level).holds is False for a in self._finding(level).anomalies
         ]
@@ -65,17 +65,17 @@ class Mode:
 
     def unknown(self) -> list[str]:
         return [
-            f"whether {self.name or 'the'} reads keep to {level.value} is unknown: {self._finding(level).how}"
+            f"whether {self.name or 'the'} reads satisfy {level.value} is unknown: {self._finding(level).how}"
             for level in self.promised
             if level is not Level.EVENTUAL and self._finding(level).holds is None
         ]
 
     def sentence(self) -> str:
-        """'stale: monotonic reads, eventual'"""
+        """Returns text such as 'stale: monotonic reads, eventual'."""
         return f"{self.name or 'reads'}: {', '.join(level.value for level in self.reached) or 'none'}"
 
     def row(self) -> dict[str, Any]:
-        """For tables, JSON values only."""
+        """Returns the mode's results as a JSON object."""
         return {
             "mode": self.name,
             "promised": [level.value for level in self.promised],
@@ -97,8 +97,7 @@ def _level_row(level: Level, finding: Finding) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class ReadConsistency:
-    """Grades every read mode in the history, and reports how stale its reads were. A mode without a promise is graded
-    too, but never invalid."""
+    """Grades every read mode and measures its staleness. A mode without guarantees is never invalid."""
 
     promised: Promises = field(default_factory=dict)
     initial: Any = None
@@ -106,8 +105,8 @@ class ReadConsistency:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         history = recording.history
-        known = told(history.operations)
-        modes = [self._mode(history, mode, known, budget) for mode in _modes(history)]
+        indexes = told(history.operations)
+        modes = [self._mode(history, mode, indexes, budget) for mode in _modes(history)]
         verdict = merge(mode.verdict for mode in modes)
         return Result(
             checker=self.name,
@@ -119,25 +118,25 @@ class ReadConsistency:
             details={"modes": [mode.row() for mode in modes]},
         )
 
-    def _mode(self, history: History, mode: str | None, known: Told, budget: Budget) -> Mode:
+    def _mode(self, history: History, mode: str | None, indexes: Told, budget: Budget) -> Mode:
         graded = grade(history, mode, self.initial, restarts(history), budget)
-        own = self.promised.get(mode, ())
-        promised = [level for level in Level if level in own]
-        return Mode(mode, promised, graded, _staleness(graded, known, budget))
+        guarantees = self.promised.get(mode, ())
+        promised = [level for level in Level if level in guarantees]
+        return Mode(mode, promised, graded, _staleness(graded, indexes, budget))
 
 
 def _modes(history: History) -> list[str | None]:
-    """The modes of all answered reads, in the order of their first occurrence."""
+    """Returns the modes of all successful reads, in the order of their first occurrence."""
     reads = (op for op in history.operations if op.f in READS and op.outcome is EventType.OK)
     return list(dict.fromkeys(op.invoke.read for op in reads))
 
 
-def _staleness(graded: Graded, known: Told, budget: Budget) -> dict[str, Any] | None:
+def _staleness(graded: Graded, indexes: Told, budget: Budget) -> dict[str, Any] | None:
     record = graded.record
     if record is None:
         return None
     measured = sum(not is_write(step) and number in record.source for number, step in enumerate(record.steps))
     try:
-        return summary(record, stale_reads(record, known, budget), measured)
+        return summary(record, stale_reads(record, indexes, budget), measured)
     except OutOfTime:
         return None

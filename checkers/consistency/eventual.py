@@ -1,21 +1,15 @@
-"""Eventual consistency, as far as a finite history can show it.
+"""Checks eventual consistency, as far as a finite history can show it.
 
-The definition is about infinite time: once writes stop, all reads except finitely many return the same value, that of a
-last write (Vogels, "Eventually Consistent", Commun. ACM 52(1), 2009). No finite history contradicts that: the next read
-might have been the first correct one. So this judges whether all processes agreed when the history ended, which means
-something only if it did not end in the middle of activity:
+No finite history contradicts the definition (Vogels, "Eventually Consistent", Commun. ACM 52(1), 2009), so this checks
+that all processes agree at the end:
 
-- The history is *quiet* after the last write that may have happened (its invocation, and its answer if there was one)
-  and after the last event of the nemesis. It has *settled* if that last event confirms that everything was healed: runs
-  then wait until all nodes have caught up, and only then read again.
-- A process's *final* read of a key is its last one that was invoked during the quiet time. Without final reads, the
-  answer is unknown.
-- If final reads are wrong but the history had not settled, nodes perhaps had no time to catch up: unknown.
-- A final read must return a value that can have been written last: not one that an acknowledged write certainly
-  replaced. And final reads of a key must agree.
-- A write whose answer never came may take effect at any time, even between two final reads. So its value may always
-  be read, and it excuses disagreement between processes that read it and others.
-- A value that more than one write may have put there counts as last if one of these writes may have been.
+- The history is *quiet* after the last event of any possible write and of the nemesis. It has *settled* if that event
+  confirms the final heal, after which a run waits for all nodes to catch up.
+- A process's *final* read of a key is its last one invoked in the quiet period. Without any, the result is unknown.
+- Final reads of a key must agree, and must not return a value that an acknowledged write replaced. If they fail this in
+  a history that has not settled, the result is unknown.
+- An indeterminate write may take effect between two final reads, so its value is always accepted.
+- A value with several possible writers is accepted if any of them may have been last.
 """
 
 from __future__ import annotations
@@ -33,7 +27,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(frozen=True)
 class Converged:
-    """`final_reads`: how many reads of the mode were examined; if none, nothing is known."""
+    """The number of final reads examined, and their anomalies. Zero reads prove nothing."""
 
     final_reads: int
     anomalies: Sequence[Anomaly]
@@ -61,7 +55,7 @@ def _healed(event: Event) -> bool:
 
 
 def converged(steps: Sequence[Step], quiet: int, initial: bytes) -> Converged:
-    """`steps`: the writes (unknown ones only if somebody read them) and the reads of one mode."""
+    """Checks the final reads. `steps` holds the writes and the reads of one mode."""
     final: dict[tuple[str | None, int], Step] = {}
     for step in steps:
         if not is_write(step) and step.operation.invoked > quiet:
@@ -78,7 +72,7 @@ def converged(steps: Sequence[Step], quiet: int, initial: bytes) -> Converged:
 
 
 def _disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
-    """At most one anomaly a key."""
+    """Yields at most one anomaly for a key's final reads."""
     certain = [step for step in writes if step.operation.outcome is EventType.OK]
     open_values = {step.writes for step in writes if step.operation.outcome is not EventType.OK}
     latest = max(certain, key=lambda step: step.operation.invoked, default=None)

@@ -1,4 +1,4 @@
-"""The finding about one level."""
+"""The result of checking one consistency level."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(frozen=True)
 class Finding:
-    """`holds` None: unknown, and `how` says why; otherwise `how` says how it was decided."""
+    """A level's result. `holds` is None if undecided; `how` gives the method, or the reason for no decision."""
 
     holds: bool | None
     how: str

@@ -1,4 +1,4 @@
-"""Grades one read mode: every level, cheapest first, and whatever follows from the results."""
+"""Checks every consistency level for one read mode, cheapest first, using implications between levels."""
 
 from __future__ import annotations
 
@@ -33,28 +33,28 @@ _NULL: Final = b"null where null is not the initial value"
 class Graded:
     findings: Mapping[Level, Finding]
     record: Record | None
-    """None for operations that have no steps (appends)."""
+    """The reads-from relation, or None if the history has appends."""
 
 
 def grade(history: History, mode: str | None, initial: Any, restarts: Sequence[int], budget: Budget) -> Graded:
-    """All levels of the reads in this mode, together with all writes."""
-    own = only_mode(history, mode)
-    findings: Findings = {Level.LINEARIZABLE: _linearizable(own, initial, budget)}
+    """Checks all levels for the reads of this mode, together with all writes."""
+    filtered = only_mode(history, mode)
+    findings: Findings = {Level.LINEARIZABLE: _linearizable(filtered, initial, budget)}
     record = None
-    if all(operation.f in _REGISTER for operation in own.operations):
-        record = record_of(_normal(steps(own.operations), encode(initial)), INITIAL, restarts)
+    if all(operation.f in _REGISTER for operation in filtered.operations):
+        record = record_of(_normalize_initial(steps(filtered.operations), encode(initial)), INITIAL, restarts)
     if findings[Level.LINEARIZABLE].holds:
-        _follow(findings, Level.LINEARIZABLE)
+        _imply_weaker(findings, Level.LINEARIZABLE)
     elif record is None:
-        _all_others(findings, Finding(None, "appended values tell nobody which writes they come from"))
+        _all_others(findings, Finding(None, "appended values do not identify their writes"))
     else:
-        _grade_steps(findings, record, own, initial, budget)
-        _in_time(findings, Level.EVENTUAL, lambda: _eventual(own, record))
+        _grade_steps(findings, record, filtered, initial, budget)
+        _record_unless_timeout(findings, Level.EVENTUAL, lambda: _eventual(filtered, record))
     return Graded({level: findings[level] for level in Level}, record)
 
 
 def only_mode(history: History, mode: str | None) -> History:
-    """The history with only the reads of this mode. Event indexes do not change."""
+    """Returns the history with only the reads of this mode. Event indexes do not change."""
     others = {op.invoked for op in history.operations if op.f in READS and op.invoke.read != mode}
     if not others:
         return history
@@ -62,8 +62,8 @@ def only_mode(history: History, mode: str | None) -> History:
     return replace(history, events=[event for event in history.events if event.index not in others])
 
 
-def _normal(all_steps: Sequence[Step], initial: bytes) -> Sequence[Step]:
-    """The same with null in place of the initial value."""
+def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[Step]:
+    """Rewrites the steps so that the initial value is null."""
     if initial == INITIAL:
         return all_steps
     new = {initial: INITIAL, INITIAL: _NULL}
@@ -82,22 +82,22 @@ def _linearizable(history: History, initial: Any, budget: Budget) -> Finding:
     return Finding(holds, result.reason or result.algorithm or "", result.anomalies)
 
 
-def _time_bound(ask: Callable[[], Result]) -> Result | None:
+def _time_bound(check: Callable[[], Result]) -> Result | None:
     try:
-        return ask()
+        return check()
     except OutOfTime:
         return None
 
 
-def _in_time(findings: Findings, level: Level, ask: Callable[[], Finding]) -> None:
+def _record_unless_timeout(findings: Findings, level: Level, check: Callable[[], Finding]) -> None:
     if level not in findings:
         try:
-            findings[level] = ask()
+            findings[level] = check()
         except OutOfTime:
             findings[level] = Finding(None, "time ran out")
 
 
-def _follow(findings: Findings, level: Level) -> None:
+def _imply_weaker(findings: Findings, level: Level) -> None:
     for weaker in WEAKER[level]:
         findings.setdefault(weaker, Finding(True, f"follows from {level.value}"))
 
@@ -108,28 +108,30 @@ def _all_others(findings: Findings, finding: Finding) -> None:
 
 
 def _grade_steps(findings: Findings, record: Record, history: History, initial: Any, budget: Budget) -> None:
-    """The levels from sequential down to the session guarantees."""
+    """Checks the levels from sequential consistency down to the session guarantees."""
     past_based = [level for level in Level if level not in (Level.LINEARIZABLE, Level.EVENTUAL)]
-    why_not = _without_any_order(record, history, initial, budget)
-    if why_not is not None:
-        findings.update(dict.fromkeys(past_based, why_not))
+    failure = _check_prerequisites(record, history, initial, budget)
+    if failure is not None:
+        findings.update(dict.fromkeys(past_based, failure))
         return
     claimed = sequential.claimed(record.steps)
     if claimed is not None:
         findings[Level.SEQUENTIAL] = claimed
-        _follow(findings, Level.SEQUENTIAL)
+        _imply_weaker(findings, Level.SEQUENTIAL)
         return
     try:
-        _grade_pasts(findings, record, budget)
+        _grade_visibility(findings, record, budget)
     except OutOfTime:
         for level in past_based:
             findings.setdefault(level, Finding(None, "time ran out"))
 
 
-def _without_any_order(record: Record, history: History, initial: Any, budget: Budget) -> Finding | None:
-    """Why no level holds, or why nothing can be said, before reads are examined one by one."""
+def _check_prerequisites(record: Record, history: History, initial: Any, budget: Budget) -> Finding | None:
+    """Returns a result for all levels if a value was never written or the writes are not shown to be linearizable."""
     if record.invented:
-        return Finding(False, "a value from nowhere", [invented(record, number) for number in record.invented[:1]])
+        return Finding(
+            False, "a value that was never written", [invented(record, number) for number in record.invented[:1]]
+        )
     writes = replace(history, events=[event for event in history.events if event.f not in READS])
     finding = _linearizable(writes, initial, budget)
     if finding.holds is None:
@@ -137,14 +139,14 @@ def _without_any_order(record: Record, history: History, initial: Any, budget: B
     return None if finding.holds else Finding(False, "the writes alone are not linearizable", finding.anomalies)
 
 
-def _grade_pasts(findings: Findings, record: Record, budget: Budget) -> None:
+def _grade_visibility(findings: Findings, record: Record, budget: Budget) -> None:
     found = wishes(record, (*SESSION_GUARANTEES, Level.CAUSAL), budget)
     assert found is not None, "linearizable writes and no read of the future: nothing precedes itself"
-    doubt = _doubt(record)
+    ambiguity = _ambiguity(record)
     for level in SESSION_GUARANTEES:
-        circle = by_key(record, found[level], budget)
-        findings[level] = _found(record, level, circle, doubt, budget)
-    findings[Level.CAUSAL] = _refuted(findings, SESSION_GUARANTEES) or _causal(record, found, doubt, budget)
+        cycle = by_key(record, found[level], budget)
+        findings[level] = _found(record, level, cycle, ambiguity, budget)
+    findings[Level.CAUSAL] = _refuted(findings, SESSION_GUARANTEES) or _causal(record, found, ambiguity, budget)
     refuted = _refuted(findings, [Level.CAUSAL])
     findings[Level.SEQUENTIAL] = refuted or _sequential(record, found, budget)
     if findings[Level.SEQUENTIAL].holds:
@@ -152,24 +154,24 @@ def _grade_pasts(findings: Findings, record: Record, budget: Budget) -> None:
         findings |= dict.fromkeys(unknown, Finding(True, "follows from sequential"))
 
 
-def _found(record: Record, level: Level, circle: Circle | None, doubt: Finding | None, budget: Budget) -> Finding:
-    if circle is not None:
-        return Finding(False, "a circle in the order of the writes", [explain(record, level, circle, budget)])
-    return doubt or Finding(True, "no circle in the order of the writes")
+def _found(record: Record, level: Level, cycle: Circle | None, ambiguity: Finding | None, budget: Budget) -> Finding:
+    if cycle is not None:
+        return Finding(False, "a cycle in the write order", [explain(record, level, cycle, budget)])
+    return ambiguity or Finding(True, "no cycle in the write order")
 
 
 def _refuted(findings: Findings, weaker: Sequence[Level]) -> Finding | None:
-    """A contradiction of a weaker level also refutes the stronger ones."""
+    """Returns a contradiction of a weaker level also refutes the stronger ones."""
     broken = next((level for level in weaker if findings[level].holds is False), None)
     return None if broken is None else Finding(False, f"not {broken.value}", findings[broken].anomalies)
 
 
-def _causal(record: Record, found: Mapping[Level, Wishes], doubt: Finding | None, budget: Budget) -> Finding:
-    wanted = found[Level.CAUSAL]
-    circle = by_key(record, wanted, budget) or all_keys(record, wanted, budget)
-    if circle is None and doubt is None and causal_witness(record, wanted, budget) is None:
+def _causal(record: Record, found: Mapping[Level, Wishes], ambiguity: Finding | None, budget: Budget) -> Finding:
+    required = found[Level.CAUSAL]
+    cycle = by_key(record, required, budget) or all_keys(record, required, budget)
+    if cycle is None and ambiguity is None and causal_witness(record, required, budget) is None:
         return Finding(None, "compare-and-sets leave too many orders open")
-    return _found(record, Level.CAUSAL, circle, doubt, budget)
+    return _found(record, Level.CAUSAL, cycle, ambiguity, budget)
 
 
 def _sequential(record: Record, found: Mapping[Level, Wishes], budget: Budget) -> Finding:
@@ -177,13 +179,13 @@ def _sequential(record: Record, found: Mapping[Level, Wishes], budget: Budget) -
     return built or sequential.searched(record, budget)
 
 
-def _doubt(record: Record) -> Finding | None:
+def _ambiguity(record: Record) -> Finding | None:
     if not record.ambiguous:
         return None
     first = record.steps[record.ambiguous[0]].operation
     return Finding(
         None,
-        f"{len(record.ambiguous)} operations saw values that more than one write may have put there, the first at "
+        f"{len(record.ambiguous)} operations saw values that have several possible writers, the first at "
         f"event {first.invoked}",
     )
 
@@ -194,15 +196,17 @@ def _eventual(history: History, record: Record) -> Finding:
     if not found.final_reads:
         return Finding(None, "no read was invoked when all writes had ended and all faults were lifted")
     if found.anomalies and not quiet.settled:
-        return Finding(None, "final reads disagree, but nodes perhaps had no time to catch up", found.anomalies)
+        return Finding(None, "final reads disagree, but the nodes may not have had time to catch up", found.anomalies)
     if found.anomalies:
         return Finding(False, "final reads", found.anomalies)
     return Finding(True, f"{found.final_reads:,} final reads agree")
 
 
 def restarts(history: History) -> list[int]:
-    """Event indexes at which nodes were stopped or started: a node's state may go back there. While nodes are restarted
-    again and again (`restart`) that is every index, because those restarts have no events of their own."""
+    """Returns the event indexes at which a node's state may have rolled back because it stopped or started.
+
+    During a `restart` fault that is every index, because the individual restarts have no events.
+    """
     found = {event.index for event in history.nemesis if event.f in _STARTS or event.type is EventType.INFO}
     begun: dict[str | None, int] = {}
     for event in history.nemesis:

@@ -1,4 +1,4 @@
-"""One order of everything, built step by step: a witness, or what prevents one.
+"""Greedily builds a total order of all steps, or finds a cycle that prevents one.
 
 Steps are taken one after another. A step may be taken once its session's earlier steps, its source, and all writes that
 must precede it have been taken. A write also has to wait for every write that had returned before it was invoked. If no
@@ -42,11 +42,11 @@ def only_writes(step: Step) -> bool:
 class _Key:
     holder: int = INITIAL
     value: bytes | None = None
-    """None: the initial value."""
+    """The current value, or None for the initial value."""
     unread: int = 0
     """Strict readers of the current value that have not been taken."""
     waiting: dict[int | None, list[int]] = field(default_factory=dict)
-    """Source -> strict readers that wait until the key has its value; None: those that wait for any value."""
+    """The strict readers waiting for each source. Those under None have an ambiguous source."""
     writers: list[tuple[int, int]] = field(default_factory=list)
     """A heap by rank: writes that wait until all strict readers have been taken."""
     replacement: int | None = None
@@ -54,7 +54,7 @@ class _Key:
 
 
 class OneOrder:
-    """`also`: further pairs of steps whose first must come before the second."""
+    """Builds a total order. `also` adds (earlier, later) constraints between steps."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class OneOrder:
         self._record = record
         self._initial = initial
         self._strict = [strict(step) for step in record.steps]
-        self._wanted = [each for each in wanted if each.then != INITIAL]
+        self._constraints = [each for each in wanted if each.then != INITIAL]
         self._after: list[list[int]] = [[] for _ in record.steps]
         self._missing = [0] * len(record.steps)
         self._keys: dict[str | None, _Key] = {}
@@ -88,11 +88,11 @@ class OneOrder:
         self._in_time: set[int] = set()
         """Writes that have been in `_ready`."""
         self._ready: list[tuple[int, int]] = []
-        """By rank. Reads come first: they block writes, but writes never block them."""
+        """A heap of enabled steps by rank. Reads come first, because they can block writes."""
 
     def _connect(self) -> None:
-        for own in self._record.sessions.values():
-            for before, number in pairwise(own):
+        for session in self._record.sessions.values():
+            for before, number in pairwise(session):
                 self._precedes(before, number)
         for read, source in self._record.source.items():
             key = self._keys.setdefault(self._record.steps[read].key, _Key())
@@ -101,7 +101,7 @@ class OneOrder:
                 self._strict_readers[source] = self._strict_readers.get(source, 0) + self._strict[read]
             else:
                 key.unread += self._strict[read]
-        for each in self._wanted:
+        for each in self._constraints:
             self._precedes(each.first, each.then)
 
     def _precedes(self, before: int, number: int) -> None:
@@ -109,7 +109,7 @@ class OneOrder:
         self._missing[number] += 1
 
     def run(self, budget: Budget) -> bool:
-        """Whether all steps could be taken; `order` has them."""
+        """Fills `order`, and returns True if it contains every step."""
         for number, missing in enumerate(self._missing):
             if not missing:
                 self._offer(number)
@@ -128,7 +128,7 @@ class OneOrder:
 
     def _next(self) -> int | None:
         while True:
-            self._let_time_pass()
+            self._release_writes()
             if not self._ready:
                 return None
             _, number = heapq.heappop(self._ready)
@@ -155,7 +155,7 @@ class OneOrder:
             if source in self._in_time:
                 heapq.heappush(self._ready, (-1, source))
 
-    def _let_time_pass(self) -> None:
+    def _release_writes(self) -> None:
         while self._returns and self._taken[self._returns[0][1]]:
             heapq.heappop(self._returns)
         while self._early and self._early[0][0] < self._returns[0][0]:
@@ -205,7 +205,7 @@ class OneOrder:
             self._wake(heapq.heappop(key.writers)[1])
 
     def circle(self) -> Circle:
-        """After `run` returned False without strict readers: steps that precede each other in a cycle."""
+        """Returns the blocking cycle, after `run` has failed without strict readers."""
         before = self._predecessors()
         seen: dict[int, int] = {}
         path: list[int] = []
@@ -216,7 +216,7 @@ class OneOrder:
             number = before[number]
         members = path[seen[number] :]
         pairs = set(zip([*members[1:], members[0]], members, strict=True))
-        return Circle(members, [each for each in self._wanted if (each.first, each.then) in pairs])
+        return Circle(members, [each for each in self._constraints if (each.first, each.then) in pairs])
 
     def _predecessors(self) -> dict[int, int]:
         left = [number for number in range(len(self._taken)) if not self._taken[number]]
@@ -229,7 +229,7 @@ class OneOrder:
 
 
 def _ranks(record: Record) -> list[int]:
-    """When each step was certainly over: a write that was acknowledged or read first was probably first."""
+    """Ranks steps by when they were first acknowledged or read, as a guess at their real order."""
     ranks = [step.operation.returned for step in record.steps]
     for read, source in record.source.items():
         if source != INITIAL:

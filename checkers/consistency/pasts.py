@@ -1,22 +1,16 @@
-"""What each read must have seen, level by level, as requirements on the order of the writes (`write_order.Wanted`).
+"""Derives constraints on the write order from the writes that each level makes visible to each read.
 
-One pass over the steps, sources before their reads. What a step knows of others is a vector clock: for each session,
-how many of its steps precede this one by session order and reads-from. Clocks are kept only for sessions that continue
-and for writes that will still be read, so memory does not grow with the length of the history times the sessions.
+One pass visits the steps in causal order with vector clocks. Clocks are kept only for active sessions and for writes
+that will still be read, so memory does not grow with length times sessions. A write at position i of session s is in a
+read's past if:
 
-The past of a read, where `clock` already includes that of its source:
+- causal: i < clock[s], where the clock includes that of the read's source.
+- monotonic writes: i < seen[s], the position of the latest source from s that this session read from this node.
+- writes follow reads: some session t read it at a position < view[t], where view joins the clocks of those sources.
 
-- causal: a write at position i of session s, if i < clock[s].
-- monotonic writes: i < seen[s], where seen holds the position of the latest source from s, over the reads that this
-  session got from this node.
-- writes follow reads: a write that some session s read at a position < view[s], where view is the join of the clocks of
-  these sources. (The positions that a write reaches by "read before it by its session", again and again, are just those
-  of the causal clock; but of the steps there only the sources of reads count, not the writes.)
-
-Requirements that time fulfils anyway are left out. Candidates for a read are the writes to its key that had not
-returned when its source was invoked, and that were invoked before the read returned. Their number is about that of the
-overlapping writes, plus that of the versions by which the read lags behind. All pasts are parts of the causal one, so
-that is determined for all candidates at once, and the others only for the rest.
+Constraints that real time already implies are omitted. So the candidates for a read are the writes to its key that
+returned after its source was invoked, and were invoked before the read returned. Every past is a subset of the causal
+one, which is therefore used as a vectorised filter for the others.
 """
 
 from __future__ import annotations
@@ -46,7 +40,7 @@ class Circular(Exception):
 
 
 class KeyWrites:
-    """The writes of one key by invocation; unknown ones, which never returned, after all others."""
+    """The writes of one key in invocation order, with indeterminate ones last."""
 
     def __init__(self, record: Record, numbers: Sequence[int], sessions: Sequence[int]) -> None:
         returned = [record.steps[number].operation.returned for number in numbers]
@@ -54,16 +48,16 @@ class KeyWrites:
         ordered = [*known, *(number for number, end in zip(numbers, returned, strict=True) if end == PENDING)]
         self.invoked = [record.steps[number].operation.invoked for number in known]
         self.latest_return = list(accumulate((end for end in returned if end != PENDING), max))
-        """Of the writes so far."""
-        self._known = len(known)
+        """The running maximum of the writes' returns."""
+        self._visible_writes = len(known)
         self._numbers = np.array(ordered, dtype=np.int64)
         self._positions = np.array([record.position[number] for number in ordered], dtype=np.int32)
         self._sessions = np.array([sessions[number] for number in ordered], dtype=np.int32)
 
     def inside(self, clock: Clock, begin: int, end: int) -> list[int]:
-        """Of the writes from `begin` to `end`, and the unknown ones, those that a clock includes."""
+        """Returns the writes in [begin, end), and the indeterminate ones, that the clock includes."""
         found: list[int] = []
-        for part in (slice(begin, end), slice(self._known, None)):
+        for part in (slice(begin, end), slice(self._visible_writes, None)):
             if part.start != part.stop and part.start < len(self._numbers):
                 within = self._positions[part] < clock[self._sessions[part]]
                 found += self._numbers[part][within].tolist()
@@ -72,14 +66,14 @@ class KeyWrites:
 
 @dataclass(slots=True)
 class View:
-    """What the reads of one session from one node imply."""
+    """The writes that one node must have, given one session's reads from it."""
 
     seen: dict[int, int]
     clock: Clock
 
 
 class Pasts:
-    """`run` fills `wanted` for the requested levels."""
+    """Computes the write constraints for the requested levels."""
 
     def __init__(self, record: Record, levels: Collection[Level], budget: Budget) -> None:
         self.wanted: dict[Level, dict[tuple[int, int], Wanted]] = {level: {} for level in levels}
@@ -99,7 +93,7 @@ class Pasts:
         self._clocks = Level.CAUSAL in levels or self._state_based
 
     def run(self) -> None:
-        """Raises Circular."""
+        """Collects the constraints. Raises Circular if the causal order has a cycle."""
         for count, number in enumerate(causal_order(self._record)):
             if count % _SPEND_EVERY == 0:
                 self._budget.spend()
@@ -111,12 +105,12 @@ class Pasts:
         if self._clocks and source is not None:
             self._join(number, session, source)
         if source is not None:
-            self._ask(number, session, source)
+            self._constrain(number, session, source)
             self._last_source[session, step.key] = source
         if step.writes is not None:
             self._last_write[session, step.key] = number
         if self._clocks:
-            self._go_on(number, session, source)
+            self._advance(number, session, source)
 
     def _join(self, number: int, session: int, source: int) -> None:
         if source == INITIAL:
@@ -137,7 +131,7 @@ class Pasts:
             view = views[server] = View({}, np.zeros(self._width, dtype=np.int32))
         return view
 
-    def _go_on(self, number: int, session: int, source: int | None) -> None:
+    def _advance(self, number: int, session: int, source: int | None) -> None:
         own = self._session_clock.get(session)
         if own is None:
             own = self._session_clock[session] = np.zeros(self._width, dtype=np.int32)
@@ -153,27 +147,27 @@ class Pasts:
             del self._session_clock[session]
             self._views.pop(session, None)
 
-    def _ask(self, number: int, session: int, source: int) -> None:
+    def _constrain(self, number: int, session: int, source: int) -> None:
         key = self._record.steps[number].key
-        self._want(Level.READ_YOUR_WRITES, self._last_write.get((session, key)), source, number)
-        self._want(Level.MONOTONIC_READS, self._last_source.get((session, key), INITIAL), source, number)
+        self._add_constraint(Level.READ_YOUR_WRITES, self._last_write.get((session, key)), source, number)
+        self._add_constraint(Level.MONOTONIC_READS, self._last_source.get((session, key), INITIAL), source, number)
         writes, clock = self._keys.get(key), self._session_clock.get(session)
         if writes is not None and clock is not None:
-            known = self._known(writes, number, source, clock)
+            known = self._visible_writes(writes, number, source, clock)
             for first in known:
-                self._want(Level.CAUSAL, first, source, number)
+                self._add_constraint(Level.CAUSAL, first, source, number)
             if self._state_based and self._record.steps[number].operation.f in READS:
-                self._ask_view(known, number, source, self._view(number, session))
+                self._constrain_by_view(known, number, source, self._view(number, session))
 
-    def _ask_view(self, known: Sequence[int], number: int, source: int, view: View) -> None:
+    def _constrain_by_view(self, known: Sequence[int], number: int, source: int, view: View) -> None:
         for first in known:
             if self._record.position[first] < view.seen.get(self._sessions[first], -1):
-                self._want(Level.MONOTONIC_WRITES, first, source, number)
+                self._add_constraint(Level.MONOTONIC_WRITES, first, source, number)
             if any(at < view.clock[reader] for reader, at in self._readers.get(first, {}).items()):
-                self._want(Level.WRITES_FOLLOW_READS, first, source, number)
+                self._add_constraint(Level.WRITES_FOLLOW_READS, first, source, number)
 
-    def _known(self, writes: KeyWrites, number: int, source: int, clock: Clock) -> list[int]:
-        """The candidates in the causal past of a read, `clock`."""
+    def _visible_writes(self, writes: KeyWrites, number: int, source: int, clock: Clock) -> list[int]:
+        """Returns the candidate writes in the read's causal past."""
         end = bisect_left(writes.invoked, self._record.steps[number].operation.returned)
         if source == INITIAL:
             return writes.inside(clock, 0, end)
@@ -181,7 +175,7 @@ class Pasts:
         found = writes.inside(clock, bisect_right(writes.latest_return, since), end)
         return [first for first in found if self._record.steps[first].operation.returned > since]
 
-    def _want(self, level: Level, first: int | None, then: int, read: int) -> None:
+    def _add_constraint(self, level: Level, first: int | None, then: int, read: int) -> None:
         wanted = self.wanted.get(level)
         if wanted is None or first is None or first in (INITIAL, then, read):
             return
@@ -189,13 +183,12 @@ class Pasts:
 
 
 def server_of(record: Record, number: int) -> object:
-    """Who answered a read: the node between two of its restarts. A read during which a node was stopped or started has
-    a server of its own."""
+    """Identifies the node incarnation that served a read. A read that overlaps a restart gets a unique identity."""
     operation = record.steps[number].operation
-    life = bisect_left(record.restarts, operation.invoked)
-    if bisect_left(record.restarts, operation.returned) != life:
+    incarnation = bisect_left(record.restarts, operation.invoked)
+    if bisect_left(record.restarts, operation.returned) != incarnation:
         return number
-    return operation.completion.node if operation.completion is not None else None, life
+    return operation.completion.node if operation.completion is not None else None, incarnation
 
 
 def _key_writes(record: Record, sessions: Sequence[int]) -> dict[str | None, KeyWrites]:
@@ -207,7 +200,7 @@ def _key_writes(record: Record, sessions: Sequence[int]) -> dict[str | None, Key
 
 
 def _readers(record: Record) -> tuple[dict[int, int], dict[int, dict[int, int]]]:
-    """For each write: how many steps read it; and each session that read it -> its first position where it did."""
+    """Returns each write's number of readers, and the position of each session's first read of it."""
     index = {session: at for at, session in enumerate(record.sessions)}
     count: dict[int, int] = {}
     first: dict[int, dict[int, int]] = {}
@@ -218,7 +211,7 @@ def _readers(record: Record) -> tuple[dict[int, int], dict[int, dict[int, int]]]
 
 
 def causal_order(record: Record) -> Iterator[int]:
-    """The steps, each after its session's earlier steps and after its source, otherwise by invocation. Raises
+    """Yields the steps, each after its session's earlier steps and after its source, otherwise by invocation. Raises
     Circular."""
     after: dict[int, list[int]] = {}
     missing = [0] * len(record.steps)

@@ -1,9 +1,8 @@
-"""What is graded: the writes of a history with the reads of one mode, and which write each read returned.
+"""Determines which write each read returned.
 
-A read's source is known if only one write that was invoked before the read returned put that value there (or if it can
-only be the initial value). If several may have, the read is ambiguous: it is left out of every refutation, which makes
-no refutation wrong, and a level that is not refuted without it is unknown. A read whose value nobody had written by
-then is invented.
+A read's source is known if exactly one write invoked before the read returned, or the initial state, has that value.
+With several candidates the read is *ambiguous*: refutations ignore it, and an unrefuted level is unknown. With none it
+is *invented*.
 """
 
 from __future__ import annotations
@@ -17,45 +16,45 @@ from raftstorm.checkers.history import READS
 from raftstorm.checkers.sequential.steps import KeyedValue, Step
 
 INITIAL: Final = -1
-"""In place of a step: the initial value of the key."""
+"""The source of a read that returned the initial value."""
 
 
 @dataclass
 class Record:
-    """The number of a step is its place in `steps`, which are ordered by invocation."""
+    """The steps in invocation order, with their reads-from relation. Steps are identified by index."""
 
     steps: Sequence[Step]
     source: Mapping[int, int]
-    """Reading step -> the step whose value it read, or INITIAL. Ambiguous and invented reads are missing."""
+    """The source of each reading step, except for ambiguous and invented reads."""
     ambiguous: Sequence[int] = ()
     invented: Sequence[int] = ()
     restarts: Sequence[int] = ()
-    """Event indexes at which nodes were stopped or started, ascending: their states may go back there."""
+    """The sorted event indexes at which a node stopped or started, and may have lost state."""
 
     def __post_init__(self) -> None:
         self.sessions: dict[int, list[int]] = {}
-        """Session -> its steps in order."""
+        """Maps each session to its steps in order."""
         self.position: list[int] = []
-        """Step -> its place in its session."""
+        """The position of each step within its session."""
         for number, step in enumerate(self.steps):
             own = self.sessions.setdefault(step.session, [])
             self.position.append(len(own))
             own.append(number)
 
     def part(self, numbers: Collection[int]) -> Record:
-        """Only these steps, with their sources in the whole record. Reads without their source prove nothing."""
+        """Restricts the record to these steps. A read whose source is dropped no longer constrains anything."""
         kept = sorted(numbers)
-        new = {number: place for place, number in enumerate(kept)} | {INITIAL: INITIAL}
+        new = {number: position for position, number in enumerate(kept)} | {INITIAL: INITIAL}
         source = {new[n]: new[self.source[n]] for n in kept if n in self.source and self.source[n] in new}
         return Record([self.steps[number] for number in kept], source, restarts=self.restarts)
 
     def before(self, number: int) -> Sequence[int]:
-        """The earlier steps of its session, in order."""
+        """Returns the earlier steps of the same session."""
         return self.sessions[self.steps[number].session][: self.position[number]]
 
 
 def record_of(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = ()) -> Record:
-    """The steps with the sources of their reads."""
+    """Builds the record by resolving each read's source."""
     writers: dict[KeyedValue, list[int]] = {}
     for number, step in enumerate(steps):
         if step.writes is not None:
@@ -74,14 +73,14 @@ def record_of(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = (
             source[number] = possible[0]
         else:
             (ambiguous if possible else invented).append(number)
-    doubtful = _may_not_have_happened(steps, source)
-    source = {number: of for number, of in source.items() if number not in doubtful}
-    invented = [number for number in invented if number not in doubtful]
+    unobserved = _may_not_have_happened(steps, source)
+    source = {number: of for number, of in source.items() if number not in unobserved}
+    invented = [number for number in invented if number not in unobserved]
     return Record(steps, source, ambiguous, invented, restarts)
 
 
 def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> set[int]:
-    """Unknown operations that certainly nobody saw, even through others: what they would have read means nothing."""
+    """Returns the indeterminate steps that are not known to have been observed, even transitively."""
     unknown = {number for number, step in enumerate(steps) if step.operation.outcome is not EventType.OK}
     seen = [source[number] for number in source if number not in unknown]
     while seen:
@@ -93,6 +92,5 @@ def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> 
 
 
 def is_write(step: Step) -> bool:
-    """Whether it belongs to the part that is linearizable in every mode: everything except reads, including a
-    compare-and-set that did not match."""
+    """Returns True for any step except a plain read. Such steps are linearizable in every read mode."""
     return step.operation.f not in READS

@@ -1,5 +1,6 @@
-"""Whether a level is refuted, from the causal level down: polynomial, and exact except where compare-and-sets leave the
-causal level open.
+"""Refutes causal consistency and the session guarantees in polynomial time.
+
+The result is exact, except that compare-and-sets can leave causal consistency undecided.
 """
 
 from __future__ import annotations
@@ -17,8 +18,10 @@ Wishes = Mapping[tuple[int, int], Wanted]
 
 
 def wishes(record: Record, levels: Collection[Level], budget: Budget) -> Mapping[Level, Wishes] | None:
-    """The reads' requirements on the order of the writes, level by level; None if session order and reads-from alone
-    form a cycle. (That never happens if no read returns a write of the future and the writes are linearizable.)"""
+    """Returns each level's constraints on the write order, or None if the causal order has a cycle.
+
+    Such a cycle is impossible if the writes are linearizable and no read returns a future write.
+    """
     pasts = Pasts(record, levels, budget)
     try:
         pasts.run()
@@ -28,7 +31,7 @@ def wishes(record: Record, levels: Collection[Level], budget: Budget) -> Mapping
 
 
 def by_key(record: Record, wanted: Wishes, budget: Budget) -> Circle | None:
-    """A key whose writes cannot be ordered as required, or None if all can. Exact for the session guarantees."""
+    """Finds a cycle among the writes of one key. This is exact for the session guarantees."""
     keys: dict[str | None, list[Wanted]] = {}
     for each in wanted.values():
         keys.setdefault(record.steps[each.read].key, []).append(each)
@@ -38,15 +41,14 @@ def by_key(record: Record, wanted: Wishes, budget: Budget) -> Circle | None:
             steps[step.key].append(number)
     for key, own in keys.items():
         budget.spend()
-        circle = KeyOrder(record, steps[key]).circle(own)
-        if circle is not None:
-            return circle
+        cycle = KeyOrder(record, steps[key]).circle(own)
+        if cycle is not None:
+            return cycle
     return None
 
 
 def all_keys(record: Record, wanted: Wishes, budget: Budget) -> Circle | None:
-    """The same over all keys together, with session order and reads-from, as the causal level needs it. It is exact
-    except for compare-and-sets: that they directly follow their source is only checked key by key."""
+    """Finds a cycle across keys for causal consistency. Compare-and-set adjacency is checked only by `by_key`."""
     impossible = next((each for each in wanted.values() if each.then == INITIAL), None)
     if impossible is not None:
         return Circle([impossible.first], [impossible])
@@ -55,13 +57,13 @@ def all_keys(record: Record, wanted: Wishes, budget: Budget) -> Circle | None:
 
 
 def causal_witness(record: Record, wanted: Wishes, budget: Budget) -> Sequence[int] | None:
-    """An order of all steps that proves the causal level, if one is found."""
+    """Returns an order of all steps that proves the causal level, if one is found."""
     order = OneOrder(record, wanted.values(), b"", strict=only_writes)
     return order.order if order.run(budget) else None
 
 
 def circle(record: Record, level: Level, budget: Budget) -> Circle | None:
-    """What refutes a session guarantee or the causal level, or None if nothing does."""
+    """Returns a cycle that refutes the level, if there is one."""
     found = wishes(record, (level,), budget)
     if found is None:
         return Circle(range(len(record.steps)), ())

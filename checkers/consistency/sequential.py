@@ -1,11 +1,11 @@
-"""The sequential level, whose decision is NP-complete: witnesses, polynomial refutations, then a bounded search.
+"""Checks sequential consistency, which is NP-complete, by trying these methods in order:
 
-1. A witness by log indexes: the order that the nodes claim is a guess, checked like any other.
-2. A refutation: what is not causal is not sequential.
-3. A witness built step by step (`one_order`), helped by the causal level's requirements on the writes.
-4. A refutation by saturation, and a search that it narrows (checkers/sequential/), both with writes in real-time order.
+1. Verify the order given by the reported log indexes.
+2. Refute it through a violation of causal consistency.
+3. Build an order greedily (one_order.py), guided by the causal constraints.
+4. Saturate the constraints, then run a bounded search (checkers/sequential/), with writes in real-time order.
 
-Whatever none of them decides is unknown.
+If none succeeds, the level is unknown.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from raftstorm.checkers.verdict import Anomaly
 MOST_CELLS: Final = 30_000_000
 """The largest vector clocks (steps times sessions, 4 bytes each) for which saturation is tried."""
 MOST_STATES: Final = 20_000
-"""The most states that the search visits."""
+"""The maximum number of states that the search visits."""
 
 
 def claimed(steps: Sequence[Step]) -> Finding | None:
-    """Whether the claimed order is a witness."""
+    """Returns a positive result if the order of the reported log indexes is a witness."""
     order = claimed_order(steps)
     if keeps_time(steps, order) and is_witness(steps, order):
         return Finding(True, "witness: the order of the reported log indexes, checked by value")
@@ -44,8 +44,8 @@ def claimed(steps: Sequence[Step]) -> Finding | None:
 
 
 def keeps_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
-    """Whether every write comes after all writes that had returned before its invocation, and no read returns a later
-    write."""
+    """Returns True if every write comes after all writes that had returned before its invocation, and no read returns a
+    later write."""
     latest = -1
     written: dict[str | None, int] = {}
     for number in order:
@@ -62,7 +62,7 @@ def keeps_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
 
 
 def built(record: Record, wanted: Iterable[Wanted], budget: Budget) -> Finding | None:
-    """Whether an order can be built without revising a choice."""
+    """Returns a positive result if a witness can be built without backtracking."""
     found = _one_order(record, OneOrder(record, wanted, INITIAL, strict=every_reader), budget)
     return Finding(True, "witness: an order that was built step by step") if found else None
 
@@ -76,12 +76,12 @@ def _one_order(record: Record, order: OneOrder, budget: Budget) -> bool:
 
 
 def searched(record: Record, budget: Budget) -> Finding:
-    """Saturation, then the search."""
+    """Decides by saturation and a bounded search."""
     cells = len(record.steps) * len(record.sessions)
     if cells > MOST_CELLS:
         return Finding(None, f"no order was found, and {len(record.sessions):,} sessions are too many to refute one")
     if record.ambiguous:
-        return Finding(None, f"no order was found, and {len(record.ambiguous)} reads do not tell which write they saw")
+        return Finding(None, f"no order was found, and {len(record.ambiguous)} reads have an ambiguous source")
     order = Order(told_apart(record, range(len(record.steps))), writes_in_time=True)
     if order.saturate(budget) is None:
         return Finding(False, "saturation (Zennou et al., CAV 2019)", [explain(order, budget)])
@@ -90,41 +90,41 @@ def searched(record: Record, budget: Budget) -> Finding:
     try:
         found = search(order, budget, MOST_STATES)
     except OutOfTime:
-        return Finding(None, "saturation found no contradiction and the search no order")
+        return Finding(None, "saturation found no cycle, and the search reached its limit")
     if found is None:
         return Finding(False, "bounded search after saturation", [_no_order(record, budget)])
     return Finding(True, "bounded search after saturation")
 
 
-def told_apart(record: Record, some: Sequence[int]) -> list[Step]:
-    """These steps, with values that distinguish each write from all others."""
-    values = {number: f"write {number}".encode() for number in some} | {INITIAL_SOURCE: INITIAL}
+def told_apart(record: Record, numbers: Sequence[int]) -> list[Step]:
+    """Returns the steps with a unique value for each write."""
+    values = {number: f"write {number}".encode() for number in numbers} | {INITIAL_SOURCE: INITIAL}
     return [
         replace(
             record.steps[number],
             reads=values[record.source[number]] if number in record.source else None,
             writes=None if record.steps[number].writes is None else values[number],
         )
-        for number in some
+        for number in numbers
     ]
 
 
 def _no_order(record: Record, budget: Budget) -> Anomaly:
-    kept = shrink(range(len(record.steps)), lambda some: _has_no_order(record, some, budget))
+    kept = shrink(range(len(record.steps)), lambda numbers: _has_no_order(record, numbers, budget))
     operations = [record.steps[number].operation for number in kept]
     return Anomaly(
         kind="not-sequential",
         operations=[operation.invoked for operation in operations],
-        text="all orders of these operations were tried, and in each some read returns what is not the last value "
+        text="all orders of these operations were tried, and in each some read misses the last value "
         f"written: {'; '.join(did(operation) for operation in operations[:MOST_TOLD])}"
         + (f"; and {len(operations) - MOST_TOLD} more" if len(operations) > MOST_TOLD else ""),
     )
 
 
-def _has_no_order(record: Record, some: Sequence[int], budget: Budget) -> bool:
-    """Of steps among which each read has its source."""
-    kept = set(some)
-    if any(record.source.get(number, INITIAL_SOURCE) not in {*kept, INITIAL_SOURCE} for number in some):
+def _has_no_order(record: Record, numbers: Sequence[int], budget: Budget) -> bool:
+    """Returns True if the steps include the sources of all their reads and have no valid order."""
+    kept = set(numbers)
+    if any(record.source.get(number, INITIAL_SOURCE) not in {*kept, INITIAL_SOURCE} for number in numbers):
         return False
-    order = Order(told_apart(record, some), writes_in_time=True)
+    order = Order(told_apart(record, numbers), writes_in_time=True)
     return order.saturate(budget) is None or search(order, budget, MOST_STATES) is None

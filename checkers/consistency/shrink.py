@@ -1,4 +1,4 @@
-"""Small contradictions: parts are left out, large ones first, until each step is needed or time is up."""
+"""Shrinks a counterexample by removing chunks of decreasing size."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from raftstorm.checkers.checker import OutOfTime
 
 
 def shrink(contradiction: Sequence[int], contradicts: Callable[[Sequence[int]], bool]) -> list[int]:
-    """A part of the steps that still contradict each other. `contradicts` must not find a contradiction in fewer steps
-    if it finds none in more. If it runs out of time (OutOfTime), the smallest part so far is the answer."""
+    """Returns a minimal subset for which the monotonic test `contradicts` holds, or the best one found in time."""
     kept = list(contradiction)
     size = len(kept)
     try:

@@ -1,17 +1,14 @@
-"""How stale reads were: by versions, and by milliseconds.
+"""Measures the staleness of reads in versions and in milliseconds.
 
-By versions: how many writes to the key had certainly taken effect after the read's source and before the read was
-invoked. By milliseconds: for how long its source had certainly been replaced when the read was invoked. Both are lower
-bounds, never guesses: nobody outside sees when a write takes effect. A read of 0 versions was not stale as far as
-anybody can tell.
+Versions count the writes that took effect between a read's source and its invocation. Milliseconds measure how long the
+source had been overwritten at the invocation. Clients cannot see when a write takes effect, so both are lower bounds.
 
-- If the writes of a key report log indexes, their order is known exactly, and a write has certainly taken effect
-  when anybody has received its index or a higher one (a log takes effect in order). For the place of an unknown write
-  there is then only an upper bound, the lowest index at which somebody read it.
-- Otherwise, a write is settled when it was acknowledged, or when somebody had read it. It certainly comes after the
-  source if it was invoked when the source was settled.
+- With log indexes, the write order is exact, and a write has taken effect once any client has received that index or a
+  higher one. An indeterminate write is bounded by the lowest index at which it was read.
+- Otherwise a write is *settled* once it is acknowledged or read, and follows the source if it was invoked after the
+  source settled.
 
-A read whose source is not known (repeated values) is not measured.
+Reads with an ambiguous source are not measured.
 """
 
 from __future__ import annotations
@@ -35,7 +32,7 @@ _SPEND_EVERY: Final = 2048
 
 
 class Replaced(NamedTuple):
-    """A read whose source was certainly replaced: the first write after it, and the event at which that was certain."""
+    """A stale read, with its source, the first write that replaced it, and its staleness."""
 
     read: int
     source: int
@@ -46,37 +43,37 @@ class Replaced(NamedTuple):
 
 @dataclass(frozen=True)
 class Told:
-    """The log indexes that clients had received by each event: ascending events, and the highest index by then."""
+    """The highest log index that any client had received after each response."""
 
     events: Sequence[int]
     highest: Sequence[int]
     times: Sequence[int]
 
     def before(self, event: int) -> int:
-        """The highest index received before the event; 0 for none."""
+        """Returns the highest index received before the event; 0 for none."""
         at = bisect_left(self.events, event)
         return self.highest[at - 1] if at else 0
 
     def first(self, index: int) -> int:
-        """The position of the first answer with this index or a higher one."""
+        """Returns the position of the first response with this index or a higher one."""
         return bisect_left(self.highest, index)
 
 
 def told(operations: Iterable[Operation]) -> Told:
-    answers = sorted(
+    responses = sorted(
         (op.completion.index, op.completion.log_index, op.completion.time)
         for op in operations
         if op.outcome is EventType.OK and op.completion is not None and op.completion.log_index is not None
     )
     return Told(
-        [event for event, _, _ in answers],
-        list(accumulate((index for _, index, _ in answers), max)),
-        [time for _, _, time in answers],
+        [event for event, _, _ in responses],
+        list(accumulate((index for _, index, _ in responses), max)),
+        [time for _, _, time in responses],
     )
 
 
 def stale_reads(record: Record, known: Told, budget: Budget) -> list[Replaced]:
-    """The reads that were stale, key by key."""
+    """Returns the reads that were stale, key by key."""
     keys: dict[str | None, list[int]] = {}
     for number, step in enumerate(record.steps):
         keys.setdefault(step.key, []).append(number)
@@ -87,14 +84,15 @@ def stale_reads(record: Record, known: Told, budget: Budget) -> list[Replaced]:
         writes = [number for number in numbers if record.steps[number].writes is not None and number in settled]
         reads = [number for number in numbers if not is_write(record.steps[number]) and number in record.source]
         indexes = _indexes(record, writes, numbers)
-        ask = _by_time(record, writes, reads, settled) if indexes is None else _by_index(record, indexes, reads, known)
-        found += ask
+        stale = (
+            _by_time(record, writes, reads, settled) if indexes is None else _by_index(record, indexes, reads, known)
+        )
+        found += stale
     return found
 
 
 def _settled(record: Record) -> dict[int, tuple[int, int]]:
-    """Write -> the event at which it had certainly taken effect, and its time. Unknown writes that nobody is known to
-    have read are missing."""
+    """Returns the event index and time by which each write had taken effect, if that is known."""
     settled: dict[int, tuple[int, int]] = {}
     for number, step in enumerate(record.steps):
         completion = step.operation.completion
@@ -135,7 +133,7 @@ def _by_time(
 
 
 def _indexes(record: Record, writes: Sequence[int], numbers: Sequence[int]) -> dict[int, int] | None:
-    """Write -> its log index; for an unknown one, the lowest at which it was read. None if some are missing."""
+    """Returns each write's log index (an upper bound for indeterminate ones), or None if any is missing."""
     found: dict[int, int] = {}
     for number in numbers:
         step = record.steps[number]
@@ -157,18 +155,19 @@ def _indexes(record: Record, writes: Sequence[int], numbers: Sequence[int]) -> d
 
 def _by_index(record: Record, indexes: dict[int, int], reads: Sequence[int], known: Told) -> Iterator[Replaced]:
     certain = sorted((i, write) for write, i in indexes.items() if record.steps[write].operation.returned != PENDING)
-    places = [index for index, _ in certain]
+    log_indexes = [index for index, _ in certain]
     for read in reads:
         operation, source = record.steps[read].operation, record.source[read]
-        first = bisect_right(places, 0 if source == INITIAL else indexes[source])
-        versions = bisect_right(places, known.before(operation.invoked)) - first
+        first = bisect_right(log_indexes, 0 if source == INITIAL else indexes[source])
+        versions = bisect_right(log_indexes, known.before(operation.invoked)) - first
         if versions > 0:
-            sure = known.times[known.first(places[first])]
-            yield Replaced(read, source, certain[first][1], versions, operation.invoke.time - sure)
+            replaced_at = known.times[known.first(log_indexes[first])]
+            yield Replaced(read, source, certain[first][1], versions, operation.invoke.time - replaced_at)
 
 
 def summary(record: Record, stale: Sequence[Replaced], measured: int) -> dict[str, Any]:
-    """Numbers for tables and plots. Quantiles are over all measured reads, including those that were not stale."""
+    """Returns numbers for tables and plots. Quantiles are over all measured reads, including those that were not
+    stale."""
     fresh = measured - len(stale)
     times = [0] * fresh + sorted(each.stale_ns for each in stale)
     versions = [0] * fresh + sorted(each.versions for each in stale)
@@ -201,12 +200,12 @@ def _histogram(values_ms: Sequence[float]) -> list[list[Any]]:
 
 def _worst(record: Record, each: Replaced) -> dict[str, Any]:
     read, by = record.steps[each.read].operation, record.steps[each.by].operation
-    took_part = [each.read, each.by, *([each.source] if each.source != INITIAL else [])]
+    involved = [each.read, each.by, *([each.source] if each.source != INITIAL else [])]
     writes = "1 later write" if each.versions == 1 else f"{each.versions:,} later writes"
     return {
         "milliseconds": round(each.stale_ns / 1e6, 3),
         "versions": each.versions,
-        "operations": sorted(record.steps[number].operation.invoked for number in took_part),
+        "operations": sorted(record.steps[number].operation.invoked for number in involved),
         "text": f"{did(read, node=True)}, {each.stale_ns / 1e6:.1f} ms after that had certainly been replaced, with "
         f"{writes} to it in effect; the first of them: {did(by)}",
     }

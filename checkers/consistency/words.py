@@ -1,4 +1,4 @@
-"""Operations in words: who did what to which key, and when it was known. A single object has no name."""
+"""Formats operations, with their keys, for descriptions of consistency violations."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.linearizability.words import value
 
 MOST_TOLD: Final = 8
-"""The most operations or requirements in one sentence."""
+"""The maximum number of operations or requirements in one sentence."""
 
 
 def did(operation: Operation, *, node: bool = False) -> str:
-    """'process 7 read 41 from x at 12.310 s', with `node` 'process 7 read 41 from x on n3 at 12.310 s'"""
-    return f"process {operation.process} {_deed(operation)}{_node(operation) if node else ''} {_when(operation)}"
+    """Describes an operation, such as "process 7 read 41 from x at 12.310 s". `node` adds the serving node."""
+    return f"process {operation.process} {_effect(operation)}{_node(operation) if node else ''} {_when(operation)}"
 
 
 def moment(operation: Operation) -> str:
-    """'process 3 had written at 12.020 s'"""
+    """Returns text such as 'process 3 had written at 12.020 s'."""
     verb = "had written" if operation.outcome is EventType.OK else "had sent"
     return f"process {operation.process} {verb} {_when(operation)}"
 
 
-def _deed(operation: Operation) -> str:
+def _effect(operation: Operation) -> str:
     key = operation.key
     if operation.f in READS:
         return f"read {value(operation.value)}{'' if key is None else f' from {key}'}"

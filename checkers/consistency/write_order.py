@@ -1,4 +1,4 @@
-"""The order of one key's writes: whether there is a linearization of them in which certain writes precede others.
+"""Decides whether one key's writes have a linearization that satisfies given ordering constraints.
 
 A compare-and-set that matched comes directly after its source, and one that did not match comes between its source and
 the next write. So the writes of a key form blocks that nothing else can interrupt: a plain write (or the initial
@@ -7,7 +7,7 @@ belong to the block whose value they saw. An order of the writes is an order of 
 checkers/linearizability/zones.py for the terms):
 
     A precedes B in time     if the earliest return in A comes before the latest invocation in B,
-    A is wanted before B     if a write in A is wanted before one in B,
+    A must precede B         if a constraint puts a write in A before one in B,
 
 and an order exists exactly if the two relations together have no cycle. Each key can be considered separately: orders
 that respect time key by key can always be merged into one that does (Herlihy and Wing 1990, theorem 1).
@@ -31,8 +31,10 @@ _BEFORE_ALL = -1
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """`first` must come before `then` (INITIAL: it cannot, so this is a contradiction), because `read`, whose source is
-    `then`, must have seen `first`."""
+    """Requires that write `first` precedes `then`, because `read` returned `then` and must have seen `first`.
+
+    The constraint is unsatisfiable if `then` is INITIAL.
+    """
 
     first: int
     then: int
@@ -41,7 +43,7 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class Circle:
-    """Writes that cannot be ordered: `members` are those whose times matter, `wanted` the requirements."""
+    """A cycle of constraints. `members` are the writes whose timing contributes to it."""
 
     members: Sequence[int]
     wanted: Sequence[Wanted]
@@ -49,7 +51,7 @@ class Circle:
 
 @dataclass(slots=True)
 class Block:
-    """The `earliest` return and the `latest` invocation of its members, and which members these are."""
+    """A chain of writes, with its earliest return, its latest invocation, and the steps that determine them."""
 
     writes: list[int]
     earliest: int = PENDING
@@ -68,7 +70,7 @@ class KeyOrder:
     """The blocks of one key, whose writes must be linearizable by themselves."""
 
     def __init__(self, record: Record, numbers: Iterable[int]) -> None:
-        """`numbers`: the steps of the key."""
+        """Builds the blocks from the step numbers of one key."""
         self._record = record
         self._replaced_by: dict[int, int] = {}
         self._block: dict[int, int] = {INITIAL: 0}
@@ -84,28 +86,28 @@ class KeyOrder:
             if record.steps[number].writes is not None and not follows and number not in self._block:
                 self.blocks.append(self._build(len(self.blocks), number))
         for number in own:
-            self._see(number)
+            self._extend_bounds(number)
 
     def _is_replacement(self, number: int) -> bool:
         return self._record.steps[number].writes is not None and number in self._record.source
 
-    def _build(self, place: int, start: int) -> Block:
+    def _build(self, index: int, start: int) -> Block:
         chain: list[int] = []
         number: int | None = start
         while number is not None:
-            self._block[number], self._rank[number] = place, len(chain) - (start == INITIAL)
+            self._block[number], self._rank[number] = index, len(chain) - (start == INITIAL)
             chain.append(number)
             number = self._replaced_by.get(number)
         return Block([number for number in chain if number != INITIAL])
 
-    def _see(self, number: int) -> None:
+    def _extend_bounds(self, number: int) -> None:
         step = self._record.steps[number]
-        place = number if step.writes is not None else self._record.source.get(number)
-        if place is not None and place in self._block:
-            self.blocks[self._block[place]].add(number, step.operation.invoked, step.operation.returned)
+        index = number if step.writes is not None else self._record.source.get(number)
+        if index is not None and index in self._block:
+            self.blocks[self._block[index]].add(number, step.operation.invoked, step.operation.returned)
 
     def circle(self, wanted: Iterable[Wanted]) -> Circle | None:
-        """None: an order exists."""
+        """Returns a cycle, or None if the constraints can be satisfied."""
         between: dict[tuple[int, int], Wanted] = {}
         for each in wanted:
             first, then = self._block[each.first], self._block[each.then]
@@ -113,15 +115,15 @@ class KeyOrder:
                 return Circle(self._links(each.first, each.then), [each])
             if first != then:
                 between.setdefault((first, then), each)
-        left = _Taking(self.blocks, between).run()
-        return self._circle_among(left, between) if left else None
+        left = _BlockSorter(self.blocks, between).run()
+        return self._cycle_among(left, between) if left else None
 
     def _links(self, one: int, other: int) -> list[int]:
-        """The writes between two members of a block, both included."""
+        """Returns the writes between two members of a block, both included."""
         low, high = sorted((self._rank.get(one, 0), self._rank.get(other, 0)))
         return [each for each in self.blocks[self._block[one]].writes if low <= self._rank[each] <= high]
 
-    def _circle_among(self, left: set[int], between: Mapping[tuple[int, int], Wanted]) -> Circle:
+    def _cycle_among(self, left: set[int], between: Mapping[tuple[int, int], Wanted]) -> Circle:
         before = _predecessors(self.blocks, left, between)
         seen: dict[int, int] = {}
         path: list[int] = []
@@ -131,37 +133,41 @@ class KeyOrder:
             path.append(block)
             block = before[block]
         around = [*path[seen[block] :], block]
-        return Circle(*self._told(list(zip(around[1:], around, strict=False)), between))
+        return Circle(*self._cycle_evidence(list(zip(around[1:], around, strict=False)), between))
 
-    def _told(
+    def _cycle_evidence(
         self, pairs: Sequence[tuple[int, int]], between: Mapping[tuple[int, int], Wanted]
     ) -> tuple[list[int], list[Wanted]]:
-        """Members and requirements for a cycle of (earlier, later) blocks."""
-        wishes = [between[pair] for pair in pairs if pair in between]
+        """Returns members and requirements for a cycle of (earlier, later) blocks."""
+        used = [between[pair] for pair in pairs if pair in between]
         touched: dict[int, list[int]] = {}
         for earlier, later in pairs:
-            wish = between.get((earlier, later))
-            ends = (wish.first, wish.then) if wish else (self.blocks[earlier].returns, self.blocks[later].invokes)
+            constraint = between.get((earlier, later))
+            ends = (
+                (constraint.first, constraint.then)
+                if constraint
+                else (self.blocks[earlier].returns, self.blocks[later].invokes)
+            )
             touched.setdefault(earlier, []).append(ends[0])
             touched.setdefault(later, []).append(ends[1])
-        return [number for block, ends in touched.items() for number in self._joined(block, ends)], wishes
+        return [number for block, ends in touched.items() for number in self._joined(block, ends)], used
 
     def _joined(self, block: int, ends: Sequence[int]) -> Iterator[int]:
-        """What connects these members of a block."""
+        """Yields the given members of a block and the writes that link them."""
         yield from (number for number in ends if number != INITIAL)
         ranks = [self._rank[end] if end in self._rank else self._rank[self._record.source[end]] for end in ends]
         yield from (each for each in self.blocks[block].writes if min(ranks) <= self._rank[each] <= max(ranks))
 
 
-class _Taking:
+class _BlockSorter:
     """Removes blocks, each time one that none of the remaining ones precedes."""
 
     def __init__(self, blocks: Sequence[Block], between: Mapping[tuple[int, int], Wanted]) -> None:
         self._blocks = blocks
         self._missing = [0] * len(blocks)
-        self._wanted_after: list[list[int]] = [[] for _ in blocks]
+        self._successors: list[list[int]] = [[] for _ in blocks]
         for first, then in between:
-            self._wanted_after[first].append(then)
+            self._successors[first].append(then)
             self._missing[then] += 1
         self._ready = [(blocks[b].latest, b) for b, missing in enumerate(self._missing) if not missing]
         heapq.heapify(self._ready)
@@ -171,10 +177,10 @@ class _Taking:
         """The position in `_by_return` of the earliest remaining block."""
 
     def run(self) -> set[int]:
-        """The remaining blocks when none can be taken."""
+        """Returns the remaining blocks when none can be taken."""
         while (block := self._next()) is not None:
             self._left.discard(block)
-            for then in self._wanted_after[block]:
+            for then in self._successors[block]:
                 self._missing[then] -= 1
                 if not self._missing[then]:
                     heapq.heappush(self._ready, (self._blocks[then].latest, then))
@@ -209,9 +215,9 @@ class _Taking:
 def _predecessors(blocks: Sequence[Block], left: set[int], between: Mapping[tuple[int, int], Wanted]) -> dict[int, int]:
     """For each remaining block, another one that precedes it."""
     before = {then: first for first, then in between if first in left and then in left}
-    in_turn = sorted(left, key=lambda b: blocks[b].earliest)
+    by_return = sorted(left, key=lambda b: blocks[b].earliest)
     for block in left:
-        other = in_turn[0] if in_turn[0] != block else in_turn[1]
+        other = by_return[0] if by_return[0] != block else by_return[1]
         if blocks[other].earliest < blocks[block].latest:
             before[block] = other
     return before

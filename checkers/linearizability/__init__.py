@@ -1,17 +1,16 @@
-"""Linearizability: does every operation seem to happen at one moment between its invocation and its completion?
+"""Checks registers for linearizability: each operation must appear to take effect between its invocation and return.
 
-(Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", 1990.) It is compositional: a
-history is linearizable exactly if each key's part is, so keys are checked one by one. Reading order:
+Linearizability is compositional (Herlihy and Wing, 1990), so each key is checked separately. Reading order:
 
-1. actions.py   what an outcome implies about a register
-2. zones.py     the fast algorithm and its proof; clusters.py its first half
-3. frontier.py   the general search; sweep.py one pass of it, open_actions.py and needed.py its bookkeeping
-4. register.py  which of the two decides
-5. earliest.py  the first contradiction; shrink.py a minimal one, ending.py if values repeat, situations.py what is
-                known of one moment, tries.py what that may cost; explain.py, words.py from there to words
-6. long.py       all of it for long histories, over columns: columns.py, column_zones.py
-7. versions.py  values that are [version value]
-8. checker.py   all keys; tests/checkers/linearizability has the programs that check the certificates of answers
+1. actions.py: the effect of each operation, given its outcome
+2. zones.py, clusters.py: the O(n log n) algorithm for unique values, with its proof
+3. frontier.py, sweep.py, open_actions.py, needed.py: the general search
+4. register.py: chooses between the two
+5. earliest.py, shrink.py, ending.py, situations.py, tries.py: minimal counterexamples
+6. explain.py, words.py: their descriptions
+7. long.py, many_keys.py, columns.py, column_zones.py: vectorised versions for long histories
+8. versions.py: values of the form [version value]
+9. checker.py: the entry point
 """
 
 from raftstorm.checkers.linearizability.actions import NotARegister

@@ -1,4 +1,4 @@
-"""Actions: what an operation of one register may have done to it, or observed.
+"""Converts register operations into actions: their possible effects and observations.
 
 Both algorithms use actions, so only this file decides what an outcome means:
 
@@ -6,7 +6,7 @@ Both algorithms use actions, so only this file decides what an outcome means:
 - ok: happened at one moment between its invocation and its completion (`certain`).
 - info: may have happened at any moment after its invocation, or never. A read that is not ok proves nothing.
 - A compare-and-set that did not match is a read of the value that it saw; if that is the value that it expected,
-  nothing explains it (IMPOSSIBLE).
+  no state allows it (IMPOSSIBLE).
 - A compare-and-set from a value to the same value changes nothing: it is a read when ok, and proves nothing when info.
 
 One kind of object covers every sequential specification of a register that we have: read, write and compare-and-set
@@ -51,7 +51,7 @@ IMPOSSIBLE: Final = Kind.IMPOSSIBLE
 
 
 class Action(msgspec.Struct, frozen=True, gc=False):
-    """`invoked` < `returned`, both event indexes; `returned` is PENDING exactly if not `certain`."""
+    """An operation's effect, with its event indexes. `returned` is PENDING exactly if it is not `certain`."""
 
     kind: Kind
     value: Value
@@ -62,19 +62,17 @@ class Action(msgspec.Struct, frozen=True, gc=False):
 
 
 class NotARegister(NotOfModel):
-    """An operation that a register does not have."""
+    """Raised for an operation that registers do not support."""
 
 
 def actions(operations: Iterable[Operation]) -> list[Action]:
-    """The actions of one key's operations, in the same order; operations that prove nothing have none.
-
-    Raises NotARegister for an operation other than read, write, cas, get, put and append, or a malformed one."""
+    """Converts one key's operations, dropping those that constrain nothing. Raises NotARegister."""
     found = (action(operation) for operation in operations)
     return [each for each in found if each is not None]
 
 
 def action(operation: Operation) -> Action | None:
-    """The action of one operation, or None if it proves nothing."""
+    """Converts one operation, or returns None if it constrains nothing."""
     outcome = operation.outcome
     if outcome is EventType.FAIL:
         return None
@@ -113,8 +111,7 @@ def _cas(operation: Operation) -> Action | None:
 
 
 def without_unseen(actions: Sequence[Action]) -> list[Action]:
-    """Leaves out unknown writes and compare-and-sets whose value nobody needs. If there are appends, every value
-    matters."""
+    """Drops indeterminate writes whose values are never observed. With appends, every value matters."""
     if any(action.kind == APPEND for action in actions):
         return list(actions)
     unknown: dict[Value, list[Action]] = {}
@@ -131,7 +128,7 @@ def without_unseen(actions: Sequence[Action]) -> list[Action]:
 
 
 def needs(action: Action) -> tuple[Value, ...]:
-    """The state without which the action cannot happen."""
+    """Returns the value that the register must hold for the action, if any."""
     if action.kind == READ:
         return (action.value,)
     return (action.expected,) if action.kind == CAS else ()

@@ -1,4 +1,4 @@
-"""Clusters: which write explains what was seen. The first two steps of the theory in zones.py."""
+"""Groups each write with the operations that observed it: steps 1 and 2 of the proof in zones.py."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftstorm.checkers.linearizability.outcome import Contradiction
 
 
 class Ambiguous(Exception):
-    """A value that was seen may have more than one writer (or a writer and appends)."""
+    """Raised if an observed value may have several writers, or the register has appends."""
 
     def __init__(self, value: Value) -> None:
         super().__init__(f"{value!r} may have been written more than once")
@@ -19,8 +19,9 @@ class Ambiguous(Exception):
 
 @dataclass(slots=True, eq=False)
 class Cluster:
-    """One writer and those who read from it. `writer` is None for the initial value; `successor` is the
-    compare-and-set that replaced the value."""
+    """A write and its readers. `writer` is None for the initial value; `successor` is the compare-and-set that replaced
+    the value.
+    """
 
     writer: Action | None
     reads: list[Action] = field(default_factory=list)
@@ -31,38 +32,36 @@ class Cluster:
 
 
 class Clusters:
-    """The clusters of a register's actions, and the contradictions that do not involve time.
-
-    Raises Ambiguous when created if a value that was seen may have more than one writer."""
+    """The clusters of a register, and the contradictions that do not depend on timing. Raises Ambiguous."""
 
     def __init__(self, actions: Sequence[Action], initial: Value) -> None:
         self.contradictions: list[Contradiction] = []
         self._root = Cluster(None)
-        self._of: dict[Value, Cluster] = {initial: self._root}
-        """Seen value (and the initial one) -> its cluster."""
+        self._by_value: dict[Value, Cluster] = {initial: self._root}
+        """The cluster of each observed value, and of the initial value."""
         self._writers: dict[Value, Action] = {}
         self._more_writers: dict[Value, list[Action]] = {}
         self._unknown_cas: list[tuple[Action, Cluster]] = []
         self._collect_writers(actions)
-        self._see(actions)
+        self._collect_observers(actions)
         self._unseen = list(self._unseen_plain_writes(initial))
 
     def chains(self) -> Iterator[list[Cluster]]:
-        """Maximal chains of clusters, each replaced by the compare-and-set of the next."""
-        for cluster in (*self._of.values(), *self._unseen):
+        """Yields maximal chains of clusters, each replaced by the compare-and-set of the next."""
+        for cluster in (*self._by_value.values(), *self._unseen):
             if cluster.writer is None or cluster.writer.kind != CAS:
                 yield list(self._chain(cluster))
 
     def cycle(self, chains: Sequence[Sequence[Cluster]]) -> Contradiction | None:
-        """Compare-and-sets that follow each other in a cycle: those that no chain reaches."""
+        """Finds compare-and-sets that form a cycle, which are those that no chain reaches."""
         reached = {id(cluster) for chain in chains for cluster in chain}
-        start = next((cluster for cluster in self._of.values() if id(cluster) not in reached), None)
+        start = next((cluster for cluster in self._by_value.values() if id(cluster) not in reached), None)
         if start is None:
             return None
         return Contradiction([action for cluster in self._chain(start) for action in cluster.members()[:2]])
 
     def proof(self, cluster: Cluster) -> Iterator[Action]:
-        """Actions that prove that the cluster's writer happened."""
+        """Yields actions that prove that the cluster's writer happened."""
         for each in self._chain(cluster):
             if each.writer is not None:
                 yield each.writer
@@ -80,14 +79,14 @@ class Clusters:
             if action.kind == APPEND:
                 raise Ambiguous(action.value)
 
-    def _see(self, actions: Sequence[Action]) -> None:
-        clusters = self._of
+    def _collect_observers(self, actions: Sequence[Action]) -> None:
+        clusters = self._by_value
         for action in actions:
             kind = action.kind
             if kind == READ:
                 cluster = clusters.get(action.value)
                 if cluster is None or cluster is self._root:
-                    cluster = self._saw(action, action.value)
+                    cluster = self._observe(action, action.value)
                 cluster.reads.append(action)
             elif kind == CAS and action.certain:
                 self._replace(action)
@@ -96,9 +95,9 @@ class Clusters:
         while self._unknown_cas:
             self._replace(self._unknown_cas.pop()[0])
 
-    def _saw(self, seer: Action, value: Value) -> Cluster:
-        """The cluster of a value that `seer` requires."""
-        cluster = self._of.get(value)
+    def _observe(self, observer: Action, value: Value) -> Cluster:
+        """Returns the cluster of a value that `observer` requires."""
+        cluster = self._by_value.get(value)
         writer = self._writers.get(value)
         if cluster is self._root:
             if writer is not None:
@@ -108,45 +107,45 @@ class Clusters:
             return cluster
         if value in self._more_writers:
             raise Ambiguous(value)
-        return self._seen_first(seer, value, writer)
+        return self._create_cluster(observer, value, writer)
 
-    def _seen_first(self, seer: Action, value: Value, writer: Action | None) -> Cluster:
-        cluster = self._of[value] = Cluster(writer)
+    def _create_cluster(self, observer: Action, value: Value, writer: Action | None) -> Cluster:
+        cluster = self._by_value[value] = Cluster(writer)
         if writer is None:
-            self.contradictions.append(Contradiction([seer, *self._seers_of(seer)]))
+            self.contradictions.append(Contradiction([observer, *self._observers_of(observer)]))
         elif writer.kind == CAS and not writer.certain:
             self._unknown_cas.append((writer, cluster))
         return cluster
 
     def _replace(self, cas: Action) -> None:
-        cluster = self._saw(cas, cas.expected)
+        cluster = self._observe(cas, cas.expected)
         other = cluster.successor
         cluster.successor = cas
         if other is not None:
-            both = [other, *self._seers_of(other), cas, *self._seers_of(cas)]
+            both = [other, *self._observers_of(other), cas, *self._observers_of(cas)]
             self.contradictions.append(Contradiction(both))
 
-    def _seers_of(self, action: Action) -> Iterator[Action]:
-        """If the action is unknown: actions that prove that it happened nevertheless."""
+    def _observers_of(self, action: Action) -> Iterator[Action]:
+        """Yields the actions that prove that an indeterminate action took effect."""
         if not action.certain:
-            yield from self.proof(self._of[action.value])
+            yield from self.proof(self._by_value[action.value])
 
     def _unseen_plain_writes(self, initial: Value) -> Iterator[Cluster]:
         for value, writer in self._writers.items():
-            if value not in self._of or value == initial:
+            if value not in self._by_value or value == initial:
                 for each in (writer, *self._more_writers.get(value, ())):
                     if each.certain and each.kind != CAS:
                         yield Cluster(each)
 
     def _chain(self, start: Cluster) -> Iterator[Cluster]:
-        """From `start` on, once around if it is a cycle."""
+        """Follows successors from `start`, going around a cycle at most once."""
         cluster = start
         while True:
             yield cluster
             cas = cluster.successor
             if cas is None:
                 return
-            following = self._of.get(cas.value)
+            following = self._by_value.get(cas.value)
             cluster = following if following is not None and following.writer is cas else Cluster(cas)
             if cluster is start:
                 return

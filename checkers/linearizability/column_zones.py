@@ -1,11 +1,10 @@
-"""zones.py over columns: the same theory with numpy, for long histories.
+"""A vectorised implementation of zones.py for long histories.
 
-The steps are those of zones.py, which is the reference in the tests. A cluster there is a node here: the row of the
-action that wrote the value, or one more row for the initial value; every action that happened belongs to one node.
-Nodes that are connected by compare-and-sets are a block, named by its first node.
+The step numbers are those of zones.py, which the tests use as the reference. Each cluster is a node, identified by its
+writer's row; one extra row stands for the initial value. Nodes linked by compare-and-sets form a block, identified by
+its first node.
 
-For a contradiction this file only says which actions contain it: whole blocks, or everything that compare-and-sets
-connect to a value. zones.py then finds it among them, as it would have among all.
+On a violation, this module only selects the actions involved. zones.py then finds the counterexample among them.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ AFTER_ALL = np.iinfo(np.int64).max
 
 @dataclass(frozen=True)
 class Order:
-    """The actions' rows in an order that explains everything, computed on demand."""
+    """A linearization, whose rows are sorted on demand."""
 
     actions: ActionColumns
     home: Column
@@ -42,54 +41,55 @@ class Order:
 
 @dataclass(frozen=True)
 class Suspects:
-    """Rows of actions that contradict each other, whatever all others did."""
+    """Rows of actions that are not linearizable, regardless of all other actions."""
 
     rows: Column
 
 
 def decide(actions: ActionColumns) -> Order | Suspects:
-    """Raises Ambiguous if a value that was seen may have more than one writer."""
-    seen = _Seen(actions)
+    """Decides linearizability. Raises Ambiguous if an observed value may have several writers."""
+    seen = _Observations(actions)
     seen.refuse_ambiguous()
-    wrong = seen.contradiction()
-    if wrong is not None:
-        return wrong
+    violation = seen.contradiction()
+    if violation is not None:
+        return violation
     blocks = _Blocks(actions, seen)
-    wrong = blocks.in_a_circle() or blocks.inside() or blocks.between()
-    return wrong or Order(actions, blocks.home, blocks.places())
+    violation = blocks.on_cycle() or blocks.inside() or blocks.between()
+    return violation or Order(actions, blocks.home, blocks.positions())
 
 
 def odd(actions: ActionColumns) -> Column:
-    """Rows of actions that contradict each other, or need a value which may have more than one writer. There are none
-    exactly if `decide` finds an order. Actions that have nothing to do with each other are each looked at, as far as
-    that goes before what is odd is taken out."""
-    seen = _Seen(actions)
+    """Returns rows involved in a violation or an ambiguous value; there are none exactly if `decide` finds an order.
+
+    One call reports many independent problems, but removing them may reveal more.
+    """
+    seen = _Observations(actions)
     rows = seen.odd()
     return rows if len(rows) else _Blocks(actions, seen).odd()
 
 
-class _Seen:
-    """Steps 1 and 2: who wrote what was seen."""
+class _Observations:
+    """Steps 1 and 2: finds the writer of each observed value."""
 
     def __init__(self, actions: ActionColumns) -> None:
         self._actions = actions
         writes = np.flatnonzero(actions.kind != READ)
         self._times = np.bincount(actions.value[writes], minlength=len(actions.values))
         self.writer = np.full(len(actions.values), NONE)
-        """Of each value: the first that wrote it, or NONE."""
+        """The first writer of each value, or NONE."""
         self.writer[actions.value[writes][::-1]] = writes[::-1]
         self.seen = np.zeros(len(actions.values), np.bool_)
         self._needs = actions.needs()
         self.seen[self._needs[actions.certain & (self._needs != NONE)]] = True
-        self._unknown_too()
+        self._observe_through_indeterminate()
         self._ambiguous = self.seen & (self._times > 1)
         self._ambiguous[INITIAL] = self.seen[INITIAL] and self._times[INITIAL] > 0
         self.happened = actions.certain.copy()
         self.happened[self.writer[self.seen & (self.writer != NONE)]] = True
         self.cas = np.flatnonzero(self.happened & (actions.kind == CAS))
 
-    def _unknown_too(self) -> None:
-        """The expected value of an unknown compare-and-set counts as seen if its new value was."""
+    def _observe_through_indeterminate(self) -> None:
+        """The expected value of an indeterminate compare-and-set counts as seen if its new value was."""
         actions = self._actions
         unknown = np.flatnonzero(~actions.certain & (actions.kind == CAS))
         expects = defaultdict(list)
@@ -102,46 +102,45 @@ class _Seen:
                 todo.append(expected)
 
     def refuse_ambiguous(self) -> None:
-        """Raises Ambiguous."""
+        """Raises Ambiguous if an observed value may have several writers."""
         ambiguous = self._ambiguous
         if not ambiguous.any():
             return
-        needy = np.flatnonzero(self._actions.certain & (self._needs != NONE))
-        needy = needy[ambiguous[self._needs[needy]]]
-        value = self._needs[needy[0]] if len(needy) else np.flatnonzero(ambiguous)[0]
+        observers = np.flatnonzero(self._actions.certain & (self._needs != NONE))
+        observers = observers[ambiguous[self._needs[observers]]]
+        value = self._needs[observers[0]] if len(observers) else np.flatnonzero(ambiguous)[0]
         raise Ambiguous(self._actions.values.all()[value])
 
     def contradiction(self) -> Suspects | None:
-        """Without considering time: impossible actions, values without a writer, and two actions that replaced one
-        value."""
+        """Finds an impossible action, a value without a writer, or a value that was replaced twice."""
         actions = self._actions
         impossible = np.flatnonzero(actions.kind == IMPOSSIBLE)
         if len(impossible):
             return Suspects(impossible[:1])
-        for wrong in self._missing(), self._replaced():
-            if wrong.any():
-                return self._linked(np.flatnonzero(wrong)[0])
+        for violation in self._missing(), self._replaced():
+            if violation.any():
+                return self._linked(np.flatnonzero(violation)[0])
         return None
 
     def _missing(self) -> Mask:
-        """Values that nobody wrote."""
+        """Marks observed values that were never written."""
         missing: Mask = self.seen & (self.writer == NONE)
         missing[INITIAL] = False
         return missing
 
     def _replaced(self) -> Mask:
-        """Values that two replaced."""
+        """Marks values that more than one compare-and-set replaced."""
         twice: Mask = np.bincount(self._actions.expected[self.cas], minlength=len(self._actions.values)) > 1
         return twice
 
     def odd(self) -> Column:
-        """The rows of all that need a value that is ambiguous or wrong, and of what cannot happen."""
+        """Returns the rows of impossible actions, and of those that require an ambiguous or invalid value."""
         odd, needs = self._ambiguous | self._missing() | self._replaced(), self._needs
         rows: Column = np.flatnonzero(((needs != NONE) & odd[needs]) | (self._actions.kind == IMPOSSIBLE))
         return rows
 
     def _linked(self, value: int) -> Suspects:
-        """All actions of the values that compare-and-sets link to this one."""
+        """Returns all actions of the values that compare-and-sets link to this one."""
         actions, links = self._actions, defaultdict(list)
         for one, other in zip(actions.value[self.cas].tolist(), actions.expected[self.cas].tolist(), strict=True):
             links[one].append(other)
@@ -154,16 +153,16 @@ class _Seen:
         return Suspects(np.flatnonzero(np.isin(actions.value, list(linked)) & (self.happened | (actions.kind != READ))))
 
     def node_of_value(self) -> Column:
-        """NONE for what nobody saw; the initial value's is the row after all."""
+        """Returns each value's node, or NONE if it was never observed."""
         node = np.where(self.seen, self.writer, NONE)
         node[INITIAL] = len(self._actions)
         return node
 
 
 class _Blocks:
-    """Steps 3 to 5. All columns but `home` have a row for each node; those of rows that are no node are not used."""
+    """Steps 3 to 5: orders the blocks. Every column except `home` is indexed by node."""
 
-    def __init__(self, actions: ActionColumns, seen: _Seen) -> None:
+    def __init__(self, actions: ActionColumns, seen: _Observations) -> None:
         self._actions = actions
         node_of_value = seen.node_of_value()
         read = actions.kind == READ
@@ -171,18 +170,18 @@ class _Blocks:
         self._previous = np.full(len(actions) + 1, NONE)
         self._previous[seen.cas] = node_of_value[actions.expected[seen.cas]]
         self._nodes = np.append(np.flatnonzero(~read & seen.happened), len(actions))
-        self._first, self._depth, self._circle = _follow(self._previous)
+        self._first, self._depth, self._cyclic = _follow(self._previous)
         self._begun = np.append(actions.invoked, BEFORE_ALL)
         self._ended = np.append(actions.returned, BEFORE_ALL)
         rows = np.flatnonzero(read)
         self._reads_end = np.full(len(actions) + 1, AFTER_ALL)
         np.minimum.at(self._reads_end, self.home[rows], actions.returned[rows])
         self._reads_begin = np.full(len(actions) + 1, BEFORE_ALL)
-        self._reads_begin[self.home[rows]] = actions.invoked[rows]  # They ascend, and the last one stays.
+        self._reads_begin[self.home[rows]] = actions.invoked[rows]  # Rows ascend, so the latest wins.
         self._sort()
 
     def _sort(self) -> None:
-        """Nodes by block and, in it, by their order; `starts` are where blocks begin."""
+        """Sorts the nodes by block and position, and computes each block's bounds."""
         nodes = self._nodes
         self._sorted = nodes = nodes[np.lexsort((self._depth[nodes], self._first[nodes]))]
         first = self._first[nodes]
@@ -190,26 +189,27 @@ class _Blocks:
         self._f = np.minimum.reduceat(np.minimum(self._ended, self._reads_end)[nodes], self._starts)
         self._s = np.maximum.reduceat(np.maximum(self._begun, self._reads_begin)[nodes], self._starts)
 
-    def in_a_circle(self) -> Suspects | None:
-        circle = self._circle
-        return Suspects(np.flatnonzero(np.append(circle, False)[self.home])) if circle.any() else None
+    def on_cycle(self) -> Suspects | None:
+        cyclic = self._cyclic
+        return Suspects(np.flatnonzero(np.append(cyclic, False)[self.home])) if cyclic.any() else None
 
     def odd(self) -> Column:
-        """Rows of every block that step 3 or 5 finds wrong; of circles alone, if there are any."""
-        if self._circle.any():
-            return np.flatnonzero(self._circle)
-        by_place = self._by_place()
-        crossing = by_place[1:][self._f[by_place][1:] < np.maximum.accumulate(self._s[by_place])[:-1]]
+        """Returns the rows on compare-and-set cycles if there are any, and otherwise those that fail step 3 or 5."""
+        if self._cyclic.any():
+            return np.flatnonzero(self._cyclic)
+        by_position = self._by_position()
+        crossing = by_position[1:][self._f[by_position][1:] < np.maximum.accumulate(self._s[by_position])[:-1]]
         return np.append(self._late(), self._sorted[self._starts[crossing]])
 
     def inside(self) -> Suspects | None:
-        """Step 3."""
+        """Step 3: checks real-time order within each block."""
         late = self._late()
         return self._whole(self._first[late[:1]]) if len(late) else None
 
     def _late(self) -> Column:
-        """Nodes with an action that returned before the latest invocation before its group, which a running maximum
-        tells that starts anew with each block."""
+        """Finds nodes with an action that returned before an earlier group's invocation, using a running maximum per
+        block.
+        """
         nodes = self._sorted
         block = np.repeat(np.arange(len(self._starts)), np.diff(np.append(self._starts, len(nodes))))
         lift = block * (int(self._s.max()) + 2)
@@ -221,28 +221,28 @@ class _Blocks:
         return found
 
     def between(self) -> Suspects | None:
-        """Step 5."""
-        by_place = self._by_place()
-        f, s = self._f[by_place], self._s[by_place]
+        """Step 5: checks real-time order between blocks."""
+        by_position = self._by_position()
+        f, s = self._f[by_position], self._s[by_position]
         latest = np.maximum.accumulate(s)
-        wrong = np.flatnonzero(f[1:] < latest[:-1])
-        if not len(wrong):
+        violation = np.flatnonzero(f[1:] < latest[:-1])
+        if not len(violation):
             return None
-        later = int(wrong[0]) + 1
-        pair = by_place[[int(np.argmax(s[:later])), later]]
+        later = int(violation[0]) + 1
+        pair = by_position[[int(np.argmax(s[:later])), later]]
         return self._whole(self._first[self._sorted[self._starts[pair]]])
 
-    def places(self) -> Column:
-        """Of each node in the order of blocks."""
-        by_place = self._by_place()
+    def positions(self) -> Column:
+        """Returns each node's position in the linearization."""
+        by_position = self._by_position()
         sizes = np.diff(np.append(self._starts, len(self._sorted)))
         begins = np.empty(len(sizes), np.int64)
-        begins[by_place] = np.cumsum(sizes[by_place]) - sizes[by_place]
+        begins[by_position] = np.cumsum(sizes[by_position]) - sizes[by_position]
         place = np.full(len(self._actions) + 1, NONE)
         place[self._sorted] = np.repeat(begins - self._starts, sizes) + np.arange(len(self._sorted))
         return place
 
-    def _by_place(self) -> Column:
+    def _by_position(self) -> Column:
         return np.argsort(np.minimum(self._f, self._s), kind="stable")
 
     def _whole(self, blocks: Column) -> Suspects:
@@ -251,9 +251,7 @@ class _Blocks:
 
 
 def _follow(previous: Column) -> tuple[Column, Column, Mask]:
-    """Of each row the first of its chain, how far it is from there, and whether it has none since it is in a circle.
-
-    Each round doubles how far everybody looks back."""
+    """Returns each row's chain head, its distance from it, and whether it is on a cycle, by pointer doubling."""
     rows = np.arange(len(previous))
     back = np.where(previous == NONE, rows, previous)
     depth = (previous != NONE).astype(np.int64)
@@ -266,6 +264,6 @@ def _follow(previous: Column) -> tuple[Column, Column, Mask]:
         depth[moving] += depth_ahead
         back[moving] = further
         moving = moving[previous[further] != NONE]
-    circle = np.zeros(len(previous), np.bool_)
-    circle[moving] = True
-    return back, depth, circle
+    cyclic = np.zeros(len(previous), np.bool_)
+    cyclic[moving] = True
+    return back, depth, cyclic

@@ -1,8 +1,4 @@
-"""The actions of a long history as columns: what actions.py does for one operation, for all at once.
-
-actions.py is the reference for it in the tests. It also handles everything without columns (appends, operations that a
-register does not have).
-"""
+"""A vectorised implementation of actions.py, which remains the reference and the fallback for appends."""
 
 from __future__ import annotations
 
@@ -27,14 +23,17 @@ _PLAIN: Final = frozenset((int, str, type(None)))
 """Types whose values are their own canonical form."""
 INITIAL: Final = 0
 """The number of the initial value."""
-_SILENT: Final = -2
+_IRRELEVANT: Final = -2
 """The kind of an operation that proves nothing."""
 
 
 @dataclass(frozen=True)
 class ActionColumns:
-    """One register's actions, in order of invocation. `value` and `expected` are numbers into `values`; `expected` is
-    NONE where the action is no compare-and-set. `row` is an action's place among the operations."""
+    """One register's actions in invocation order.
+
+    `value` and `expected` index `values`; `expected` is NONE except for compare-and-sets. `row` is the operation's
+    index.
+    """
 
     kind: Column
     value: Column
@@ -61,11 +60,11 @@ class ActionColumns:
         )
 
     def needs(self) -> Column:
-        """The value that each action requires, or NONE."""
+        """Returns the value that each action requires, or NONE."""
         return np.where(self.kind == READ, self.value, np.where(self.kind == CAS, self.expected, NONE))
 
     def beginning(self, end: int) -> ActionColumns:
-        """Like the function in earliest.py."""
+        """Returns the prefix up to event `end`, in which operations still open are indeterminate."""
         open_then = self.certain & (self.returned > end)
         silent = open_then & ((self.kind == READ) | (self.kind == IMPOSSIBLE))
         returned = np.where(open_then, PENDING, self.returned)
@@ -74,24 +73,24 @@ class ActionColumns:
 
 
 def action_columns(operations: Operations, initial: Value) -> ActionColumns | None:
-    """None if actions.py has to be used."""
+    """Converts operations to columns, or returns None if they need the fallback in actions.py."""
     known = (*READS, *WRITES, "cas")
     if not (operations.with_f(*known) | (operations.outcome == FAIL)).all():
         return None
-    for reader in _Whole, _Any:
+    for reader in _IntegerReader, _GenericReader:
         with contextlib.suppress(NotWhole):
-            return _Filling(operations, reader(operations, initial)).columns()
+            return _ColumnBuilder(operations, reader(operations, initial)).columns()
     return None
 
 
-class _Whole:
-    """Reads whole numbers and null, which stay in arrays. Raises NotWhole for others."""
+class _IntegerReader:
+    """Reads integer and null values directly from arrays. Raises NotWhole for any other value."""
 
     def __init__(self, operations: Operations, initial: Value) -> None:
         self._operations, self._initial = operations, initial
 
-    def alone(self, rows: Column) -> Column:
-        return _alone(*self._operations.whole_values(rows))
+    def scalars(self, rows: Column) -> Column:
+        return _scalars(*self._operations.whole_values(rows))
 
     def pairs(self, rows: Column) -> tuple[Column, Column]:
         first, second = self._operations.whole_values(rows)
@@ -101,27 +100,27 @@ class _Whole:
 
     def actuals(self, rows: Column) -> tuple[Mask, Column]:
         first, second = self._operations.whole_actuals(rows)
-        there = first != ABSENT
-        return there, _alone(first[there], second[there])
+        present = first != ABSENT
+        return present, _scalars(first[present], second[present])
 
     def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, WholeNumbers]:
         values = WholeNumbers(self._initial, (value, expected))
         return values.numbers(value), values.numbers(expected), values
 
 
-def _alone(first: Column, second: Column) -> Column:
+def _scalars(first: Column, second: Column) -> Column:
     if (second != ALONE).any():
         raise NotWhole
     return first
 
 
-class _Any:
+class _GenericReader:
     """Reads values of all kinds, and numbers them as they come. Raises NotWhole for a cas whose value is not a pair."""
 
     def __init__(self, operations: Operations, initial: Value) -> None:
         self._operations, self._values = operations, Names(initial)
 
-    def alone(self, rows: Column) -> Column:
+    def scalars(self, rows: Column) -> Column:
         return self._numbers(self._operations.values(rows))
 
     def pairs(self, rows: Column) -> tuple[Column, Column]:
@@ -132,8 +131,8 @@ class _Any:
 
     def actuals(self, rows: Column) -> tuple[Mask, Column]:
         actuals = self._operations.actuals(rows)
-        there = np.fromiter((actual is not msgspec.UNSET for actual in actuals), np.bool_, len(rows))
-        return there, self._numbers([actual for actual in actuals if actual is not msgspec.UNSET])
+        present = np.fromiter((actual is not msgspec.UNSET for actual in actuals), np.bool_, len(rows))
+        return present, self._numbers([actual for actual in actuals if actual is not msgspec.UNSET])
 
     def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, Names]:
         return value, expected, self._values
@@ -144,40 +143,40 @@ class _Any:
         return self._values.numbers(values)
 
 
-class _Filling:
-    """Columns while they are filled. Raises NotWhole when created, if the reader does."""
+class _ColumnBuilder:
+    """Builds the action columns. The constructor propagates NotWhole from the reader."""
 
-    def __init__(self, operations: Operations, reader: _Whole | _Any) -> None:
+    def __init__(self, operations: Operations, reader: _IntegerReader | _GenericReader) -> None:
         self._operations = operations
         self._reader = reader
         self._happened = operations.outcome != FAIL
         self._ok = operations.outcome == OK
-        self._kind = np.full(len(operations), _SILENT)
+        self._kind = np.full(len(operations), _IRRELEVANT)
         self._value = np.full(len(operations), NONE)
         self._expected = np.full(len(operations), NONE)
-        self._alone(READ, operations.with_f(*READS) & self._ok)
-        self._alone(WRITE, operations.with_f(*WRITES) & self._happened)
+        self._scalars(READ, operations.with_f(*READS) & self._ok)
+        self._scalars(WRITE, operations.with_f(*WRITES) & self._happened)
         self._compare_and_sets()
 
-    def _alone(self, kind: int, which: Mask) -> None:
+    def _scalars(self, kind: int, which: Mask) -> None:
         rows = np.flatnonzero(which)
-        self._kind[rows], self._value[rows] = kind, self._reader.alone(rows)
+        self._kind[rows], self._value[rows] = kind, self._reader.scalars(rows)
 
     def _compare_and_sets(self) -> None:
         rows = np.flatnonzero(self._operations.with_f("cas") & self._happened)
         expected, new = self._reader.pairs(rows)
         ok = self._ok[rows]
         same = expected == new
-        self._kind[rows] = np.where(same, np.where(ok, READ, _SILENT), CAS)
+        self._kind[rows] = np.where(same, np.where(ok, READ, _IRRELEVANT), CAS)
         self._value[rows] = new
         self._expected[rows] = np.where(same, NONE, expected)
         self._mismatches(rows[ok], expected[ok])
 
     def _mismatches(self, rows: Column, expected: Column) -> None:
-        mismatch, saw = self._reader.actuals(rows)
+        mismatch, actual = self._reader.actuals(rows)
         rows = rows[mismatch]
-        self._kind[rows] = np.where(saw == expected[mismatch], IMPOSSIBLE, READ)
-        self._value[rows], self._expected[rows] = saw, NONE
+        self._kind[rows] = np.where(actual == expected[mismatch], IMPOSSIBLE, READ)
+        self._value[rows], self._expected[rows] = actual, NONE
 
     def columns(self) -> ActionColumns:
         operations, rows = self._operations, np.arange(len(self._operations))
@@ -185,4 +184,4 @@ class _Filling:
         known = operations.outcome != INFO
         value, expected, values = self._reader.numbered(self._value, self._expected)
         everything = ActionColumns(self._kind, value, expected, known, operations.invoked, returned, rows, values)
-        return everything.take(np.flatnonzero(self._kind != _SILENT))
+        return everything.take(np.flatnonzero(self._kind != _IRRELEVANT))

@@ -1,8 +1,7 @@
-"""The first contradiction of a history: its shortest prefix that nothing explains.
+"""Finds the shortest non-linearizable prefix of a history.
 
-Later errors may be consequences of the first one, so people want to see the first. A prefix of a history is a history
-whose unfinished actions are unknown, and if one prefix is linearizable, so is each shorter one; so binary search finds
-it.
+Later anomalies may be consequences of the first, so the first is the most useful. Every prefix of a linearizable
+history is linearizable, which allows a binary search.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ Found = TypeVar("Found")
 
 
 def beginning(actions: Sequence[Action], end: int) -> list[Action]:
-    """What had happened right after the event `end`, as far as anybody could know."""
+    """Returns the prefix up to event `end`, in which operations still open are indeterminate."""
     found = (_until(action, end) for action in actions)
     return [action for action in found if action is not None]
 
@@ -39,9 +38,7 @@ def _until(action: Action, end: int) -> Action | None:
 def first(
     actions: Sequence[Action], found: Contradiction, decide: Callable[[Sequence[Action]], Outcome], budget: Budget
 ) -> Contradiction:
-    """The contradiction of the shortest contradictory prefix, or of the shortest one that could be found in time.
-
-    `found` is a contradiction of all `actions`."""
+    """Narrows the contradiction `found` to the shortest invalid prefix, as far as the budget allows."""
 
     def contradiction(end: int) -> Contradiction | None:
         outcome = decide(beginning(actions, end))
@@ -53,22 +50,19 @@ def first(
 def shortest(
     wrong: int, found: Found, contradiction: Callable[[int], Found | None], budget: Budget
 ) -> tuple[int, Found]:
-    """By binary search: the lowest event index at which there is a contradiction, as far as time permits, and that
-    contradiction.
-
-    `found` is the one at `wrong`."""
-    fine = -1
-    while wrong - fine > 1:
-        middle = (fine + wrong) // 2
+    """Binary-searches for the lowest event index with a contradiction, starting from `found` at index `wrong`."""
+    valid = -1
+    while wrong - valid > 1:
+        middle = (valid + wrong) // 2
         try:
             budget.spend()
-            sooner = contradiction(middle)
+            earlier = contradiction(middle)
         except OutOfTime:
             break
-        if sooner is None:
-            fine = middle
+        if earlier is None:
+            valid = middle
         else:
-            wrong, found = middle, sooner
+            wrong, found = middle, earlier
     return wrong, found
 
 

@@ -1,14 +1,14 @@
-"""A contradiction in the end of a history: its beginning is cut off, and the register may have held any value then.
+"""Shrinks a counterexample by dropping the start of the history and assuming an arbitrary register value.
 
-If values repeat, a write of the value that somebody saw too late may also have happened late, unless its answer shows
-that it did not; so every write of that value is needed, however long ago it ended. A cut expresses that in one fact:
-everything that had returned before event `cut` happened before it. After the cut
+When values repeat, a counterexample would have to include every earlier write of the stale value, to show that none of
+them took effect late. A cut replaces them with one fact: operations that returned before event `cut` took effect before
+it. After the cut,
 
 - the register may hold any value;
-- what had returned before is removed;
-- what is open then may have happened before or after: it is weakened (shrink.py), unless it is unknown anyway.
+- operations that had returned are removed;
+- operations that were open are weakened (shrink.py).
 
-Any explanation of the history also explains its end, so nothing is invented.
+Any linearization of the whole history gives one of the suffix, so a cut cannot create a violation.
 """
 
 from __future__ import annotations
@@ -29,17 +29,19 @@ from raftstorm.checkers.linearizability.situations import known_before_the_end
 from raftstorm.checkers.linearizability.tries import Looks, Tries
 
 FIRST: Final = 2_000
-"""The most actions that are examined to find a contradiction that is independent of what came before."""
+"""The maximum number of actions examined when looking for a self-contained counterexample."""
 FEW: Final = 5
-"""So many operations are easy to read. If there would be more, what is known of one moment replaces some of them."""
+"""A counterexample with more operations than this is described from the possible states instead."""
 
 
 def smallest(
     everything: Sequence[Action], found: Sequence[Action], is_contradiction: IsContradiction, tries: Tries
 ) -> Shrunk:
-    """A minimal contradiction within `found`, a prefix of `everything` that nothing explains: only of its last action,
-    in an end of the history, from what is known of one moment on, or in the whole. `is_contradiction` gets registers
-    that begin as this one did, by way of `tries`."""
+    """Shrinks the invalid prefix `found`.
+
+    It tries, in order: the last action alone, a suffix, the possible states before the failure, and the whole prefix.
+    `is_contradiction` assumes the real initial value, and its cost is charged to `tries`.
+    """
     tries.anew(FIRST)
     short = _self_contained(everything, found, is_contradiction, tries)
     if short is not None:
@@ -58,8 +60,7 @@ def smallest(
 def _self_contained(
     everything: Sequence[Action], found: Sequence[Action], is_contradiction: IsContradiction, tries: Tries
 ) -> Shrunk | None:
-    """Operations that contradict each other whatever was there before; None if there are none, or if it takes too
-    long."""
+    """Finds operations that are invalid from any earlier state, or returns None."""
 
     def from_anything(actions: Sequence[Action]) -> bool:
         return tries.run(contradicts_from_anything, actions)
@@ -68,8 +69,8 @@ def _self_contained(
     try:
         if is_contradiction(with_context(everything, [last])):
             return shrink(everything, [last], is_contradiction)
-        then = [action for action in everything if action.invoked < last.returned]
-        cut = latest_cut(then, last.returned, from_anything)
+        prefix = [action for action in everything if action.invoked < last.returned]
+        cut = latest_cut(prefix, last.returned, from_anything)
     except OutOfTime:
         return None
     if cut is None:
@@ -85,9 +86,9 @@ def _self_contained(
 def from_situations(
     everything: Sequence[Action], found: Sequence[Action], is_contradiction: IsContradiction, tries: Tries
 ) -> Shrunk | None:
-    """From the state at the invocation of the action whose return nothing explains."""
+    """Shrinks the history from the states that were possible when the failing operation was invoked."""
     looks = Looks(tries.budget, tries.looks)
-    known, end = known_before_the_end(found, _beginnings(found, is_contradiction), looks.budget)
+    known, end = known_before_the_end(found, _initial_values(found, is_contradiction), looks.budget)
 
     def from_there(actions: Sequence[Action]) -> bool:
         return tries.run(known.contradicts, actions)
@@ -100,26 +101,26 @@ def from_situations(
     return replace(shrunk, known=known.about(shrunk.core, shrunk.context))
 
 
-def _beginnings(actions: Sequence[Action], is_contradiction: IsContradiction) -> Sequence[Value]:
-    """The register's initial value, as far as it matters: what could have been read there."""
-    *needed, anything_else = _anything(actions)
+def _initial_values(actions: Sequence[Action], is_contradiction: IsContradiction) -> Sequence[Value]:
+    """Recovers the initial value by testing which observed values could have been read first."""
+    *needed, anything_else = _candidate_values(actions)
     read = [value for value in needed if not is_contradiction([Action(READ, value, None, True, -2, -1)])]
     return read or [anything_else]
 
 
 def ending(actions: Iterable[Action], cut: int) -> list[Action]:
-    """What remains when everything before event `cut` is cut off."""
+    """Returns the suffix that starts at event `cut`."""
     found = (a if a.invoked >= cut or not a.certain else weakened(a) for a in actions if a.returned > cut)
     return [action for action in found if action is not None]
 
 
 def contradicts_from_anything(actions: Sequence[Action], budget: Budget) -> bool:
-    """Whether nothing explains the actions, whatever value the register held before them."""
-    return isinstance(search_from(_anything(actions), actions, budget), Contradiction)
+    """Returns True if the actions are not linearizable from any initial value."""
+    return isinstance(search_from(_candidate_values(actions), actions, budget), Contradiction)
 
 
-def _anything(actions: Sequence[Action]) -> Sequence[Value]:
-    """Values such that whatever the register holds, one of them permits everything that it does."""
+def _candidate_values(actions: Sequence[Action]) -> Sequence[Value]:
+    """Returns a finite set of initial values that covers the behaviour of every possible one."""
     needed = dict.fromkeys(value for action in actions for value in needs(action))
     texts = {str(action.value) for action in actions if action.kind == APPEND}
     todo = [value for value in needed if isinstance(value, str)] if texts else []
@@ -132,30 +133,32 @@ def _anything(actions: Sequence[Action]) -> Sequence[Value]:
 
 
 def latest_cut(actions: Sequence[Action], end: int, contradicts: IsContradiction) -> int | None:
-    """The latest invocation from which on, until event `end`, the actions still contradict each other, as far as binary
-    search finds it; None if there is none. It tries short ends first, because most contradictions are short."""
+    """Finds the latest cut that keeps the actions up to event `end` invalid, or returns None.
+
+    Short suffixes are tried first, because most counterexamples are short.
+    """
     cuts = [action.invoked for action in actions if action.returned <= end]
 
-    def wrong(size: int) -> bool:
+    def invalid(size: int) -> bool:
         return contradicts(beginning(ending(actions, cuts[len(cuts) - size]), end))
 
     size = 1
-    while size < len(cuts) and not wrong(size):
+    while size < len(cuts) and not invalid(size):
         size *= 2
     if size >= len(cuts):
         size = len(cuts)
-        if not wrong(size):
+        if not invalid(size):
             return None
-    return cuts[len(cuts) - _least(size // 2, size, wrong)]
+    return cuts[len(cuts) - _least(size // 2, size, invalid)]
 
 
-def _least(fine: int, wrong: int, is_wrong: Callable[[int], bool]) -> int:
-    """By binary search, as far as time permits."""
+def _least(valid: int, invalid: int, is_invalid: Callable[[int], bool]) -> int:
+    """Binary-searches for the smallest invalid size, as far as the budget allows."""
     with suppress(OutOfTime):
-        while wrong - fine > 1:
-            middle = (fine + wrong) // 2
-            if is_wrong(middle):
-                wrong = middle
+        while invalid - valid > 1:
+            middle = (valid + invalid) // 2
+            if is_invalid(middle):
+                invalid = middle
             else:
-                fine = middle
-    return wrong
+                valid = middle
+    return invalid

@@ -1,21 +1,18 @@
-"""Contradictions in words.
+"""Classifies and describes a minimal register counterexample.
 
-A shrunk contradiction (shrink.py) is examined as a person would: is there a value from nowhere, or from the future? Did
-two compare-and-sets replace the same value? Did somebody see an old value after a newer one was there? If nothing of
-that applies, the description is general: these operations, at these times, cannot be put in any order. If only one node
-shows an old value, that is not a lost write: it may just not know yet what the others know.
+An old value seen on only one node is a stale read rather than a lost write, because that node may just be lagging.
 
-| kind | what happened |
+| kind | meaning |
 |---|---|
-| read-of-never-written-value | nobody had written the value by then |
-| read-of-failed-write | by then, only operations that certainly failed would have written the value |
-| read-from-future | the value's first write was sent only later |
+| read-of-never-written-value | the value had not been written |
+| read-of-failed-write | only failed operations had tried to write the value |
+| read-from-future | the first write of the value was invoked after the read returned |
 | cas-conflict | two compare-and-sets replaced the same value |
-| cas-circle | compare-and-sets each replaced what the next one wrote |
-| cas-refused-match | a compare-and-set did not match, but saw the value that it expected |
-| stale-read | an older value was seen after a newer one was there |
-| lost-write | the same at several nodes (or processes, if nodes are not recorded), and the newer value never returns |
-| stale-cas | a compare-and-set replaced an older value after a newer one was there |
+| cas-circle | compare-and-sets replaced each other's values in a cycle |
+| cas-refused-match | a compare-and-set reported a mismatch, but saw the expected value |
+| stale-read | an old value was read after it had been overwritten |
+| lost-write | stale reads on several nodes (or processes), and the newer value never reappears |
+| stale-cas | a compare-and-set replaced a value that had been overwritten |
 | not-linearizable | anything else |
 """
 
@@ -40,15 +37,13 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 def explain(shrunk: Shrunk, operations: Sequence[Operation], everything: Sequence[Action], initial: Any) -> Anomaly:
-    """The anomaly of one key; `everything`: all actions of `operations`.
+    """Builds the anomaly for one key. `everything` holds the actions of all `operations`.
 
-    `operations` of the anomaly are those that contradict each other, each needed; `details` has `minimal` (False if
-    time ran out before that was sure), `also_told_of` (further operations that the text mentions), `possible_writes`
-    (writes that could explain what was seen, and do not), `cut` (the event before which everything was left out, or
-    null: from there on they contradict each other whatever the register held) and `known` (what was there before some
-    event, or null: they contradict each other from there on)."""
+    The details contain `minimal` (False if shrinking was cut short), `also_told_of` (other operations in the text),
+    `possible_writes` (other writes of the observed values), `cut` (see ending.py) and `known` (see situations.py).
+    """
     case = _Case(shrunk, operations, everything, initial)
-    kind, text, also = case.tell()
+    kind, text, also = case.describe()
     return Anomaly(
         kind=kind,
         text=text,
@@ -85,43 +80,44 @@ class _Case(Case[Action]):
         return {"event": known.event, "situations": situations}
 
     def _as_recorded(self, value: Value) -> Any:
-        """A value that the core requires; a text may also be the beginning of one."""
+        """Converts a canonical value back to its recorded form, if the counterexample observes it."""
         return next((words.needed(self.op(action)) for action in self.core if value in needs(action)), value)
 
-    def tell(self) -> Story:
+    def describe(self) -> Story:
         if self.shrunk.known is not None:
             return self._from_known(self.shrunk.known)
         if len(self.core) == 1:
-            return self._alone(self.core[0])
+            return self._single_operation(self.core[0])
         if all(action.kind == CAS for action in self.core):
             return self._compare_and_sets()
-        return self._going_back() or self._anything()
+        return self._stale_value() or self._generic()
 
     def _from_known(self, known: Known) -> Story:
-        """By what cannot have been there, and by what had happened, if that is the same in all situations."""
+        """Describes the counterexample using the facts common to all possible states."""
         held = {each.held for each in known.situations}
         gone = list(dict.fromkeys(value for a in self.core for value in needs(a) if value not in held))
         latest = self._seen_instead(known.event, gone)
-        facts = f"by all that had been answered at {self._time(known.event)}, "
+        facts = f"given all responses up to {self._time(known.event)}, "
         seen = f" ({words.had_done(latest[0])})" if latest else ""
-        facts += f"{self._not_there(gone)}{seen}; " if gone else ""
+        facts += f"{self._excluded_values(gone)}{seen}; " if gone else ""
         happened = frozenset.intersection(*(each.happened for each in known.situations))
-        deeds = [words.deed(self.by_index[at]) for at in sorted(happened)]
-        facts += f"{listed(deeds)} had taken effect; " if deeds else ""
-        told = listed([words.between(self.op(action)) for action in self.core])
-        these = "this" if len(self.core) == 1 else "these together"
-        return "not-linearizable", f"{facts}no order explains {these} from there on: {told}", latest
+        effects = [words.deed(self.by_index[at]) for at in sorted(happened)]
+        facts += f"{listed(effects)} had taken effect; " if effects else ""
+        parts = listed([words.between(self.op(action)) for action in self.core])
+        these = "this operation" if len(self.core) == 1 else "these operations"
+        text = f"{facts}from that state, no valid order exists for {these}: {parts}"
+        return "not-linearizable", text, latest
 
-    def _not_there(self, gone: Sequence[Value]) -> str:
-        told = [words.value(self._as_recorded(value)) for value in gone]
+    def _excluded_values(self, gone: Sequence[Value]) -> str:
+        parts = [words.value(self._as_recorded(value)) for value in gone]
         return (
-            f"{told[0]} cannot have been there"
-            if len(told) == 1
-            else f"none of {', '.join(told[:MOST_TOLD])} can have been there"
+            f"{parts[0]} cannot have been the value"
+            if len(parts) == 1
+            else f"none of {', '.join(parts[:MOST_TOLD])} can have been the value"
         )
 
     def _seen_instead(self, event: int, gone: Sequence[Value]) -> Sequence[Operation]:
-        """Of the operations answered by then, the last one sent that left or saw another value."""
+        """Returns the latest operation completed before `event` that wrote or observed a different value."""
         others = [a for a in self.everything if a.returned < event and a.kind != APPEND and a.value not in gone]
         return [self.op(max(others, key=lambda action: action.invoked))] if gone and others else []
 
@@ -129,33 +125,34 @@ class _Case(Case[Action]):
         events = (each for op in self.operations for each in (op.invoke, op.completion) if each is not None)
         return next(f"{each.time / 1e9:.3f} s" for each in events if each.index == event)
 
-    def _alone(self, action: Action) -> Story:
+    def _single_operation(self, action: Action) -> Story:
         op = self.op(action)
         if action.kind == IMPOSSIBLE:
-            text = f"{words.deed(op)} answered {_known(op)} that it did not match, but saw {words.value(op.value[0])}"
+            text = f"{words.deed(op)} reported a mismatch {_known(op)}, but saw {words.value(op.value[0])}"
             return "cas-refused-match", text, ()
         if not needs(action):
-            return self._anything()
+            return self._generic()
         value = needs(action)[0]
         writers = self._writers(value)
         if self._appended:
-            text = f"{words.did(op)}, which nothing that had been sent by then can have made"
-            return "read-of-never-written-value", text + self._perhaps_initial(action, value), ()
+            text = f"{words.did(op)}, which the operations invoked by then cannot have produced"
+            return "read-of-never-written-value", text + self._initial_hint(action, value), ()
         if writers and writers[0].invoked < action.returned:
-            return self._anything()
+            return self._generic()
         return self._never_written(action, value, writers)
 
     def _never_written(self, action: Action, value: Value, writers: Sequence[Operation]) -> Story:
-        """By then. `writers` came later."""
+        """Describes a read of a value that had not been written. Any `writers` were invoked after it."""
         op = self.op(action)
         sent = [each for each in self.operations if each.invoked < action.returned]
         failed = [each for each in sent if each.outcome is EventType.FAIL and _would_write(each, value)]
         if failed:
             text = f"{words.did(op)}, but {words.deed(failed[0])}, which {words.sent(failed[0])}, certainly failed"
             return "read-of-failed-write", text, failed[:1]
-        hint = self._perhaps_initial(action, value)
+        hint = self._initial_hint(action, value)
         if writers:
-            text = f"{words.did(op)}, before {words.deed(writers[0])} {words.sent(writers[0])}, the first of that value"
+            first = writers[0]
+            text = f"{words.did(op)}, before {words.deed(first)} {words.sent(first)}, the first write of that value"
             return "read-from-future", text + hint, writers[:1]
         text = f"{words.did(op)}, but nobody had written {words.value(words.needed(op))} by then"
         return "read-of-never-written-value", text + hint, ()
@@ -164,44 +161,44 @@ class _Case(Case[Action]):
     def _appended(self) -> bool:
         return any(action.kind == APPEND for action in self.everything)
 
-    def _perhaps_initial(self, action: Action, value: Value) -> str:
-        """A hint if the register may have begun with the value: nobody had done anything else before."""
+    def _initial_hint(self, action: Action, value: Value) -> str:
+        """Suggests --initial if no operation had completed before the value was observed."""
         fits = isinstance(value, str) or not isinstance(self.initial, str)
         if not fits or any(each.certain and each.returned < action.invoked for each in self.everything):
             return ""
-        return f" (if it was there from the beginning: --initial {words.argument(words.needed(self.op(action)))})"
+        return f" (if that is the initial value, use --initial {words.argument(words.needed(self.op(action)))})"
 
     def _writers(self, value: Value) -> list[Operation]:
-        """Who may have written the value, by invocation."""
+        """Returns the operations that may have written the value, in invocation order."""
         return [self.op(a) for a in self.everything if a.kind not in (READ, IMPOSSIBLE) and a.value == value]
 
     def _compare_and_sets(self) -> Story:
-        told = [words.between(self.op(action)) for action in self.core]
+        parts = [words.between(self.op(action)) for action in self.core]
         expected = {action.expected for action in self.core}
         if len(expected) == 1:
             shown = words.value(self.op(self.core[0]).value[0])
             times = at_most(self._times(self.core[0].expected))
-            text = f"{together(told)} all succeeded, though {shown} was there {times}"
+            text = f"{together(parts)} all succeeded, though {shown} was there {times}"
             text += f" from {self._cut_time} on" if self._cut_time else ""
-            return "cas-conflict", text.replace(" all ", " both ") if len(told) == 2 else text, ()
+            return "cas-conflict", text.replace(" all ", " both ") if len(parts) == 2 else text, ()
         if expected == {action.value for action in self.core} and self.shrunk.cut is None:
-            return "cas-circle", f"{together(told)} all succeeded, each replacing what another one of them wrote", ()
-        return self._anything()
+            return "cas-circle", f"{together(parts)} all succeeded, each replacing what another one of them wrote", ()
+        return self._generic()
 
     def _times(self, value: Value) -> int:
-        """How many times the value can have been written."""
+        """Returns an upper bound on the number of writes of the value."""
         if self.shrunk.cut is None:
             return len(self._writers(value)) + (value == canonical(self.initial))
         return 1 + sum(action.value == value for action in (*self.core, *self.shrunk.context))
 
     @cached_property
     def _cut_time(self) -> str:
-        """'0.513 s'; empty if the beginning was not cut off."""
+        """The formatted time of the cut, or an empty string if there is none."""
         cut = self.shrunk.cut
         return "" if cut is None else f"{self.by_index[cut].invoke.time / 1e9:.3f} s"
 
-    def _going_back(self) -> Story | None:
-        """The last operation of the core saw an old value, after all the others."""
+    def _stale_value(self) -> Story | None:
+        """Describes a sequence of operations whose last one observed an overwritten value."""
         last = max(self.core, key=lambda action: action.invoked)
         rest = sorted((a for a in self.core if a is not last), key=lambda action: -action.returned)
         old = needs(last)
@@ -212,17 +209,18 @@ class _Case(Case[Action]):
         text = f"{words.did(self.op(last))}{self._if_initial(old[0])}, after {words.had_done(self.op(rest[0]))}"
         for newer, older in pairwise(rest[:MOST_TOLD]):
             begun = words.at(self.op(newer).invoke.time)
-            text += f"; that was begun {begun}, after {words.had_done(self.op(older))}"
+            text += f"; that was invoked {begun}, after {words.had_done(self.op(older))}"
         text += f"; and {len(rest) - MOST_TOLD} more before that" if len(rest) > MOST_TOLD else ""
         written = self._written_before_cut(old[0])
         if written:
             text += f"; the last write of that value before, {words.deed(written[0])}, {words.ended(written[0])}"
         elif self._cut_time and self._appended:
-            text += f"; nothing that was under way at {self._cut_time} or sent later can have made it again"
-        return self._kind_of_going_back(last, old[0]), text, written
+            text += f"; no operation open at {self._cut_time} or invoked later can have restored it"
+        return self._stale_kind(last, old[0]), text, written
 
     def _written_before_cut(self, value: Value) -> Sequence[Operation]:
-        """The last write of the value that ended before the cut, which proves that none can have happened after it."""
+        """Returns the last write of the value that ended before the cut, which proves that none can have happened after
+        it."""
         cut = self.shrunk.cut
         if cut is None or self._appended:
             return ()
@@ -231,25 +229,25 @@ class _Case(Case[Action]):
     def _if_initial(self, value: Value) -> str:
         return " (the initial value)" if value == canonical(self.initial) else ""
 
-    def _kind_of_going_back(self, last: Action, old: Value) -> str:
+    def _stale_kind(self, last: Action, old: Value) -> str:
         if last.kind == CAS:
             return "stale-cas"
         since = [a for a in self.everything if a.certain and a.returned >= last.returned]
         showed_old = [a for a in since if old in needs(a)]
         in_place = {a.value for a in self.everything if a.kind != READ and a.returned < showed_old[-1].invoked} - {old}
         came_back = any(in_place & set(needs(a)) for a in since if a.returned > showed_old[-1].returned)
-        gone = len({self._place(a) for a in showed_old}) > 1 and not came_back
+        gone = len({self._server(a) for a in showed_old}) > 1 and not came_back
         return "lost-write" if gone else "stale-read"
 
-    def _place(self, action: Action) -> object:
-        """The node that answered, or the process if nodes are not recorded."""
+    def _server(self, action: Action) -> object:
+        """Returns the node that answered, or the process if nodes are not recorded."""
         op = self.op(action)
         return op.process if op.completion is None or op.completion.node is None else op.completion.node
 
-    def _anything(self) -> Story:
-        told = [words.between(self.op(action)) for action in self.core]
-        whatever = f"whatever was there at {self._cut_time}, " if self._cut_time else ""
-        return "not-linearizable", f"{whatever}no order explains these together: {listed(told)}", ()
+    def _generic(self) -> Story:
+        parts = [words.between(self.op(action)) for action in self.core]
+        whatever = f"whatever the value was at {self._cut_time}, " if self._cut_time else ""
+        return "not-linearizable", f"{whatever}these operations have no valid order: {listed(parts)}", ()
 
 
 def _known(op: Operation) -> str:

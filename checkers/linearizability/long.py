@@ -1,7 +1,7 @@
-"""One long register, decided over columns: the same as register.py for a short one, with fewer objects.
+"""Checks one long register using columns.
 
-Only operations that matter for a contradiction become objects again: those of the values that it involves, failed
-writes, and whatever ended first. Shrinking and describing look at nothing else.
+Operation objects are created only for a counterexample: those on the values involved, failed writes, and the first
+operation to complete.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 class Witness(Sequence[int]):
-    """Invocation indexes in an order that explains the history, sorted on demand."""
+    """The invocation indexes of a linearization, sorted on demand."""
 
     def __init__(self, order: Order) -> None:
         self._order: Order | None = order
@@ -61,7 +61,7 @@ class Witness(Sequence[int]):
 
 @dataclass(frozen=True)
 class Decided:
-    """`operations`: how many mattered. There is either a witness or an anomaly."""
+    """The number of operations checked, with either a witness or an anomaly."""
 
     operations: int
     witness: Witness | None = None
@@ -71,18 +71,21 @@ class Decided:
 def decide_long(
     operations: Operations, initial: Any, is_contradiction: IsContradiction, budget: Budget
 ) -> Decided | None:
-    """None if there are operations without columns. Raises Ambiguous as zones.decide does."""
+    """Checks the register, or returns None if its operations have no columnar form. Raises Ambiguous."""
     found = action_columns(operations, canonical(initial))
     if found is None:
         return None
     outcome = column_zones.decide(found)
     if isinstance(outcome, Order):
         return Decided(len(found), witness=Witness(outcome))
-    return Decided(len(found), anomaly=_Invalid(operations, found, initial).anomaly(outcome, is_contradiction, budget))
+    return Decided(
+        len(found),
+        anomaly=_CounterexampleBuilder(operations, found, initial).anomaly(outcome, is_contradiction, budget),
+    )
 
 
 @dataclass(frozen=True)
-class _Invalid:
+class _CounterexampleBuilder:
     operations: Operations
     found: ActionColumns
     initial: Any
@@ -94,27 +97,27 @@ class _Invalid:
         return explain(shrink(everything, core, is_contradiction), related, everything, self.initial)
 
     def _first(self, suspects: Suspects, budget: Budget) -> Contradiction:
-        """The contradiction of the shortest contradictory prefix."""
-        all_of_them = self.found.take(suspects.rows)
-        known_at = np.where(all_of_them.certain, all_of_them.returned, all_of_them.invoked)
-        end, suspected = shortest(int(known_at.max()), all_of_them, self._suspected_at, budget)
-        then = beginning(actions(self._made(suspected.row)), end)
-        outcome = zones.decide(then, canonical(self.initial))
+        """Returns the contradiction of the shortest contradictory prefix."""
+        candidates = self.found.take(suspects.rows)
+        known_at = np.where(candidates.certain, candidates.returned, candidates.invoked)
+        end, suspected = shortest(int(known_at.max()), candidates, self._suspected_at, budget)
+        prefix = beginning(actions(self._materialize(suspected.row)), end)
+        outcome = zones.decide(prefix, canonical(self.initial))
         assert isinstance(outcome, Contradiction)
         return outcome
 
     def _suspected_at(self, end: int) -> ActionColumns | None:
-        then = self.found.beginning(end)
-        outcome = column_zones.decide(then)
-        return then.take(outcome.rows) if isinstance(outcome, Suspects) else None
+        prefix = self.found.beginning(end)
+        outcome = column_zones.decide(prefix)
+        return prefix.take(outcome.rows) if isinstance(outcome, Suspects) else None
 
     def _related(self, values: Sequence[Value]) -> list[Operation]:
-        """Operations on these values, failed ones, and the first that ended: everything that an explanation uses."""
+        """Returns every operation that the description of a counterexample on these values may use."""
         found = self.found
         numbers = found.values.known(values)
         about = found.row[np.isin(found.value, numbers) | np.isin(found.expected, numbers)]
         failed = np.flatnonzero((self.operations.outcome == FAIL) & ~self.operations.with_f("read", "get"))
-        return self._made(np.unique(np.concatenate((about, failed, found.row[[np.argmin(found.returned)]]))))
+        return self._materialize(np.unique(np.concatenate((about, failed, found.row[[np.argmin(found.returned)]]))))
 
-    def _made(self, rows: Column) -> list[Operation]:
+    def _materialize(self, rows: Column) -> list[Operation]:
         return [self.operations[row] for row in rows.tolist()]

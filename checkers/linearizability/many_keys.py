@@ -1,12 +1,8 @@
-"""Many keys at once: finds those that the fast algorithm proves linearizable; all others are judged separately.
+"""Checks many short keys in one vectorised pass.
 
-Operations on one key say nothing about those on another, not even by their times. So keys can be placed one after
-another: first all operations on one, then all operations on the next, each beginning with a write of the key's initial
-value. That is a history of one register with values (key, value), which column_zones.py judges like any other. It is
-linearizable exactly if every key is: the keys' orders one after another are an order of it, and in any order of it, the
-part on each key is an order of that key, since only that key's writes explain (key, value).
-
-A key with anything odd, such as repeated values, is taken out, and the others are judged again.
+Keys are independent, so their histories can be concatenated in time, each preceded by a write of the initial value. The
+result is a history of one register with (key, value) values, which is linearizable exactly if every key is. A key with
+a violation or an ambiguous value is removed for separate checking, and the pass is repeated.
 """
 
 from __future__ import annotations
@@ -29,9 +25,9 @@ from raftstorm.checkers.linearizability.whole_numbers import WholeNumbers
 from raftstorm.checkers.verdict import Verdict
 
 MOST: Final = 10_000
-"""The most operations on a key; one with more is judged just as fast separately."""
+"""Keys with more operations than this gain nothing from batching."""
 TOGETHER: Final = 200_000
-"""How many operations are arranged at a time: few enough for the processor's caches."""
+"""The number of operations per batch, chosen to fit the CPU caches."""
 
 
 class _Keys:
@@ -47,24 +43,24 @@ class _Keys:
     def of(self, number: int) -> Operations:
         return self._operations.take(self._rows[self._ends[number] - self._sizes[number] : self._ends[number]])
 
-    def some_at_a_time(self) -> Iterator[tuple[Column, Operations]]:
-        """The numbers of some keys, and all operations on them, key by key."""
+    def batches(self) -> Iterator[tuple[Column, Operations]]:
+        """Yields batches of key numbers, each with its operations grouped by key."""
         numbers = np.flatnonzero((self._sizes > 0) & (self._sizes <= MOST))
         ends = np.cumsum(self._sizes[numbers])
-        for some in np.split(numbers, np.flatnonzero(np.diff(ends // TOGETHER)) + 1):
-            if len(some):
+        for batch in np.split(numbers, np.flatnonzero(np.diff(ends // TOGETHER)) + 1):
+            if len(batch):
                 inside = np.zeros(len(self._sizes), np.bool_)
-                inside[some] = True
-                begin, end = self._ends[some[0]] - self._sizes[some[0]], self._ends[some[-1]]
+                inside[batch] = True
+                begin, end = self._ends[batch[0]] - self._sizes[batch[0]], self._ends[batch[-1]]
                 rows = self._rows[begin:end]
-                yield some, self._operations.take(rows[inside[self._operations.key[rows]]])
+                yield batch, self._operations.take(rows[inside[self._operations.key[rows]]])
 
 
 class FineKey(msgspec.Struct, frozen=True, gc=False):
-    """The answer for a linearizable key (per_key.KeyAnswer), small, since there may be millions."""
+    """A compact result for a linearizable key; there may be millions."""
 
     operations: int
-    """How many operations mattered."""
+    """The number of operations that constrained the result."""
     number: int
     """The number of the key."""
     every: _Keys
@@ -76,41 +72,41 @@ class FineKey(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def witness(self) -> Sequence[int] | None:
-        """Computed again on demand."""
+        """The linearization, recomputed on demand."""
         return check_register(self.every.of(self.number), self.every.initial).witness
 
 
 def fine_keys(operations: Operations, initial: Any, budget: Budget) -> dict[int, FineKey]:
-    """By number, the keys that the fast algorithm proves linearizable directly."""
-    keys, fine, done = _Keys(operations, initial), {}, 0
-    for numbers, some in keys.some_at_a_time():
+    """Returns the keys that the batched algorithm proves linearizable, by key number."""
+    keys, valid, done = _Keys(operations, initial), {}, 0
+    for numbers, batch in keys.batches():
         if budget.seconds_left() <= 0:
             break
-        found = action_columns(some, canonical(initial))
+        found = action_columns(batch, canonical(initial))
         if found is not None:
-            key = np.searchsorted(numbers, some.key[found.row])
-            said = np.bincount(key, minlength=len(numbers))
-            good = np.flatnonzero(_linearizable(_one_after_another(found, key, len(numbers)), key, len(numbers)))
-            for number, count in zip(numbers[good].tolist(), said[good].tolist(), strict=True):
-                fine[number] = FineKey(count, number, keys)
+            key = np.searchsorted(numbers, batch.key[found.row])
+            counts = np.bincount(key, minlength=len(numbers))
+            good = np.flatnonzero(_linearizable(_concatenate(found, key, len(numbers)), key, len(numbers)))
+            for number, count in zip(numbers[good].tolist(), counts[good].tolist(), strict=True):
+                valid[number] = FineKey(count, number, keys)
         done += len(numbers)
         budget.tell(done, len(operations.keys))
-    return fine
+    return valid
 
 
 def _linearizable(actions: ActionColumns, key: Column, keys: int) -> Mask:
-    """For each key, whether nothing about it is odd."""
-    fine = np.ones(keys, np.bool_)
+    """Marks the keys that have neither a violation nor an ambiguous value."""
+    valid = np.ones(keys, np.bool_)
     key = np.append(key, np.arange(keys))
     while len(odd := column_zones.odd(actions)):
-        fine[key[odd]] = False
-        others = np.flatnonzero(fine[key])
+        valid[key[odd]] = False
+        others = np.flatnonzero(valid[key])
         actions, key = actions.take(others), key[others]
-    return fine
+    return valid
 
 
-def _one_after_another(found: ActionColumns, key: Column, keys: int) -> ActionColumns:
-    """The actions of one register: these, key by key, then the write of each key's initial value."""
+def _concatenate(found: ActionColumns, key: Column, keys: int) -> ActionColumns:
+    """Concatenates the keys into one register, adding a write of each key's initial value."""
     begins, invoked, returned = _times(found, key, keys)
     first = np.arange(keys)
     value = np.append(key, first) * len(found.values) + np.append(found.value, np.full(keys, INITIAL))
@@ -131,16 +127,15 @@ def _one_after_another(found: ActionColumns, key: Column, keys: int) -> ActionCo
 
 
 def _times(found: ActionColumns, key: Column, keys: int) -> tuple[Column, Column, Column]:
-    """When each key begins, and when its actions were invoked and returned: moments counted through, key by key, with
-    two at the beginning of each for its first write."""
+    """Renumbers events key by key, reserving two per initial write. Returns key starts, invocations and returns."""
     ended = np.flatnonzero(found.returned != PENDING)
     of = np.append(key, key[ended])
     moment = np.append(found.invoked, found.returned[ended])
     order = np.argsort(of * (moment.max(initial=0) + 1) + moment)
-    place = np.empty(len(of), np.int64)
-    place[order] = np.arange(len(of))
-    place += 2 * of + 2
+    position = np.empty(len(of), np.int64)
+    position[order] = np.arange(len(of))
+    position += 2 * of + 2
     events = np.bincount(of, minlength=keys)
     returned = np.full(len(found), PENDING)
-    returned[ended] = place[len(found) :]
-    return np.cumsum(events) - events + 2 * np.arange(keys), place[: len(found)], returned
+    returned[ended] = position[len(found) :]
+    return np.cumsum(events) - events + 2 * np.arange(keys), position[: len(found)], returned

@@ -1,8 +1,7 @@
-"""Which states can still matter, in the general search.
+"""Tracks which register values can still be observed during the search.
 
-If no later read or compare-and-set requires a state, not even after appends, it is like any other such state: nothing
-distinguishes them until the next WRITE. All of them become one, NOBODY_CARES. That limits appends, which otherwise
-create another string for every order in which they happened.
+States that no later operation requires, even after appends, are indistinguishable and merge into NOBODY_CARES.
+Otherwise every order of appends would be a different state.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from typing import Final
 from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, needs
 
 NOBODY_CARES: Final = ("nobody-cares",)
-"""A state. It equals no canonical value."""
+"""The state that stands for all values that are never observed. It equals no canonical value."""
 
 
 class Needed:
@@ -27,8 +26,8 @@ class Needed:
         self._strings: list[str] | None = sorted(v for v in self._count if isinstance(v, str)) if appends else None
 
     def settled(self, state: Value) -> Value:
-        """The state, or NOBODY_CARES."""
-        if state in self._count or (self._strings is not None and self._is_beginning(state)):
+        """Returns the state if it can still be observed, and NOBODY_CARES otherwise."""
+        if state in self._count or (self._strings is not None and self._is_prefix(state)):
             return state
         return NOBODY_CARES
 
@@ -47,8 +46,8 @@ class Needed:
                 insort(self._strings, value)
             self._count[value] += 1
 
-    def _is_beginning(self, state: Value) -> bool:
-        """Whether appends can turn it into a required string: those that begin with it follow it in sorted order."""
+    def _is_prefix(self, state: Value) -> bool:
+        """Returns True if the state is a prefix of a required string."""
         strings = self._strings
         if strings is None or not isinstance(state, str):
             return False
@@ -57,7 +56,7 @@ class Needed:
 
 
 def append(state: Value, more: Value) -> Value:
-    """Raises TypeError for a state that is not a string."""
+    """Appends to a string state. Raises TypeError for any other state."""
     if state == NOBODY_CARES:
         return state
     if not isinstance(state, str) or not isinstance(more, str):

@@ -1,4 +1,4 @@
-"""The actions that are open at one moment of the general search (sweep.py), and sets of them as bits."""
+"""Tracks the open actions of a sweep, and assigns each a bit for use in bit sets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Event = tuple[int, bool, Action]
 
 
 def events(actions: Iterable[Action]) -> list[Event]:
-    """In recorded order."""
+    """Returns the invocations and returns in recorded order."""
     found = [(action.invoked, False, action) for action in actions]
     found += [(action.returned, True, action) for action in actions if action.certain]
     found.sort(key=lambda event: event[0])
@@ -20,8 +20,10 @@ def events(actions: Iterable[Action]) -> list[Event]:
 
 
 def slots(events: Iterable[Event]) -> dict[int, int]:
-    """`invoked` of an action -> its slot, as a bit. Slots of certain actions are reused when they have returned;
-    unknown ones have their own slots, again counted from one."""
+    """Maps each action's invocation index to a bit.
+
+    A certain action's bit is reused after it returns. Indeterminate actions use a separate bit set.
+    """
     slot: dict[int, int] = {}
     unused: list[int] = []
     certain, unknown = 1, 1
@@ -50,12 +52,12 @@ class Open:
         self.slot = slot
         self._read: dict[int, Action] = {}
         self.reads: dict[Value, int] = {}
-        """Value -> slots."""
+        """The bits of the open reads of each value."""
         self.all_reads = 0
         self.blind = 0
         """Slots of certain WRITEs and APPENDs."""
         self.cas: dict[Value, dict[Value, list[Action]]] = {}
-        """expected -> new -> twins, the first to return first."""
+        """Open compare-and-sets by expected and new value, sorted by return."""
         self.writes: dict[Value, list[Action]] = {}
         self.appends: dict[Value, list[Action]] = {}
 

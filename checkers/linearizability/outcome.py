@@ -11,16 +11,14 @@ from raftstorm.checkers.linearizability.actions import Action
 
 @dataclass(frozen=True)
 class Linearizable:
-    """`witness`: actions in an order that explains everything: all certain ones, and of the uncertain ones those
-    that happened."""
+    """A successful result. `witness` orders all certain actions and the indeterminate ones that took effect."""
 
     witness: Sequence[Action]
 
 
 @dataclass(frozen=True)
 class Contradiction:
-    """`actions` contradict each other, even if all other actions are weakened (see shrink.py): where shrinking
-    starts, not where it ends."""
+    """Actions that are not linearizable even if all others are weakened. Shrinking starts from these."""
 
     actions: Sequence[Action]
 

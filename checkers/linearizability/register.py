@@ -1,4 +1,4 @@
-"""One register: which algorithm decides it, and the result."""
+"""Checks one register, choosing between the zones algorithm and the general search."""
 
 from __future__ import annotations
 
@@ -28,25 +28,23 @@ SEARCH: Final = "just-in-time search (Wing and Gong, Lowe)"
 
 
 LONG: Final = 500
-"""The number of operations from which columns are worth it."""
+"""The number of operations from which the vectorised algorithm is faster."""
 
 
 @dataclass(frozen=True)
 class RegisterResult:
-    """The answer on one register. `verdict` is valid or invalid; running out of time raises OutOfTime.
-
-    Either answer has a certificate, which tests check: `witness`, or the operations of the anomaly."""
+    """The verdict for one register, with a certificate: a witness if valid, an anomaly if invalid."""
 
     verdict: Verdict
     algorithm: str
     why: str
-    """Why this algorithm decided."""
+    """The reason for choosing this algorithm."""
     operations: int
-    """How many operations mattered."""
+    """The number of operations that constrained the result."""
     witness: Sequence[int] | None = None
-    """valid: invocation indexes in an order that explains the history."""
+    """The invocation indexes of a linearization, if the register is valid."""
     anomalies: Sequence[Anomaly] = field(default_factory=tuple)
-    """invalid: one, whose operations contradict each other."""
+    """One counterexample, if the register is invalid."""
 
 
 def check_register(
@@ -62,8 +60,8 @@ def check_register(
 
 
 def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) -> RegisterResult | None:
-    """By columns; None if they cannot decide."""
-    from raftstorm.checkers.columns import Operations  # which take numpy: short ones do without
+    """Checks with the vectorised algorithm, or returns None if it does not apply."""
+    from raftstorm.checkers.columns import Operations  # imports numpy, which short histories avoid
     from raftstorm.checkers.linearizability.long import decide_long
 
     tries = Tries.after(Looks(budget), len(operations), budget)
@@ -79,16 +77,16 @@ def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) ->
 
 
 def check_short(operations: Sequence[Operation], initial: Any, budget: Budget) -> RegisterResult:
-    """By objects: for any operations, and the reference for columns."""
-    found, start, judging = actions(operations), canonical(initial), Looks(budget)
-    outcome, algorithm, why = decide(found, start, judging.budget)
+    """Checks any register without vectorisation. Tests use this as the reference for `check_long`."""
+    found, start, cost = actions(operations), canonical(initial), Looks(budget)
+    outcome, algorithm, why = decide(found, start, cost.budget)
     if isinstance(outcome, Linearizable):
         witness = array("q", [each.invoked for each in outcome.witness])
         return RegisterResult(Verdict.VALID, algorithm, why, len(found), witness=witness)
-    tries = Tries.after(judging, len(found), budget)
+    tries = Tries.after(cost, len(found), budget)
     is_contradiction = _contradicts(start, tries)
     if algorithm == ZONES:
-        outcome = first(found, outcome, lambda some: zones.decide(some, start), budget)
+        outcome = first(found, outcome, lambda subset: zones.decide(subset, start), budget)
         shrunk = shrink(found, outcome.actions, is_contradiction)
     else:
         shrunk = smallest(found, outcome.actions, is_contradiction, tries)
@@ -97,7 +95,7 @@ def check_short(operations: Sequence[Operation], initial: Any, budget: Budget) -
 
 
 def decide(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Outcome, str, str]:
-    """The outcome, the algorithm that found it, and why that one."""
+    """Returns the outcome, the algorithm's name, and the reason for choosing it."""
     try:
         return zones.decide(found, initial), ZONES, ONE_WRITER
     except Ambiguous as ambiguous:
@@ -105,7 +103,7 @@ def decide(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Out
 
 
 def _contradicts(initial: Value, tries: Tries) -> IsContradiction:
-    def contradicts(some: Sequence[Action], budget: Budget) -> bool:
-        return not isinstance(decide(some, initial, budget)[0], Linearizable)
+    def contradicts(subset: Sequence[Action], budget: Budget) -> bool:
+        return not isinstance(decide(subset, initial, budget)[0], Linearizable)
 
     return partial(tries.run, contradicts)

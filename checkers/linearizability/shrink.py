@@ -1,14 +1,13 @@
-"""From a contradiction to a minimal one: actions that contradict each other, each of them needed.
+"""Shrinks a register counterexample until every action in it is needed.
 
-Shrinking must not invent contradictions. To leave out a write could do that (a read of its value would have nothing
-to read), so actions are only ever weakened, such that whatever explains the whole history explains the weaker one:
+Deleting a write could create a false violation, by leaving a read without a source. So actions are only weakened, in
+ways that preserve linearizability:
 
-- a read (and a compare-and-set that did not match) is left out;
-- a write becomes unknown: it may have happened at any time after its invocation, or never;
-- a compare-and-set becomes an unknown write of its new value, which no longer needs its expected value.
+- a read, or a compare-and-set that did not match, is dropped;
+- a write becomes indeterminate;
+- a compare-and-set becomes an indeterminate write of its new value.
 
-The more is weakened, the more is possible, so an action that was needed once is needed for good and one pass over the
-actions ends with a minimal set. It starts with halves, because most actions of a long history are not needed.
+Weakening is monotonic, so one pass gives a minimal set. It starts with halves, because most actions are not needed.
 """
 
 from __future__ import annotations
@@ -27,14 +26,15 @@ from raftstorm.checkers.linearizability.situations import Known
 MANY: Final = 64
 """From this many actions on, whole groups are tried first."""
 IsContradiction = Callable[[Sequence[Action]], bool]
-"""May raise OutOfTime: then the smallest contradiction so far is the answer."""
+"""Tests whether actions are invalid. If it raises OutOfTime, shrinking returns its best result so far."""
 
 
 @dataclass(frozen=True)
 class Shrunk:
-    """`core` contradict each other, given the weakened `context`: the other writes whose values somebody in the core
-    needs. `minimal` is False if time ran out before that was sure. `cut`: the event before which everything was cut
-    off (ending.py). `known`: what stands for everything before (situations.py)."""
+    """A counterexample: `core` is invalid even given `context`, the weakened writes of the values that it observes.
+
+    `minimal` is False if shrinking was cut short. For `cut` see ending.py, and for `known` see situations.py.
+    """
 
     core: Sequence[Action]
     context: Sequence[Action]
@@ -44,7 +44,7 @@ class Shrunk:
 
 
 def weakened(action: Action) -> Action | None:
-    """What remains of an action: None if nothing."""
+    """Returns the weakened action, or None if it is dropped."""
     if action.kind in (READ, IMPOSSIBLE):
         return None
     kind = APPEND if action.kind == APPEND else WRITE
@@ -52,35 +52,36 @@ def weakened(action: Action) -> Action | None:
 
 
 def with_context(everything: Sequence[Action], core: Sequence[Action]) -> list[Action]:
-    """The core unchanged and, of everything else, the weakened writes that can matter to it, in order of invocation."""
+    """Returns the core and the relevant weakened writes, in invocation order."""
     kept = {action.invoked: action for action in core}
     found = (kept.get(action.invoked) or weakened(action) for action in everything)
     return without_unseen([action for action in found if action is not None])
 
 
 def shrink(everything: Sequence[Action], core: Sequence[Action], is_contradiction: IsContradiction) -> Shrunk:
-    """A minimal part of `core`, which must be a contradiction among `everything`, that still is one.
+    """Returns a minimal invalid subset of `core`.
 
-    The core may hold actions of a history's beginning, unknown where they are certain in `everything`. What is left
-    of them is shrunk again as they are there, since with their returns less may do."""
-    search = _Shrinking(everything, core, is_contradiction)
+    If the core comes from a prefix, some of its actions lack their returns. The result is shrunk again with these
+    restored, since fewer actions may then suffice.
+    """
+    search = _Shrinker(everything, core, is_contradiction)
     search.run()
     left = {action.invoked for action in search.core}
     whole = [action for action in everything if action.invoked in left]
     if whole != search.core:
-        again = _Shrinking(everything, whole, is_contradiction)
+        again = _Shrinker(everything, whole, is_contradiction)
         again.run()
-        again.sure &= search.sure
+        again.minimal &= search.minimal
         search = again
     left = {action.invoked for action in search.core}
-    return Shrunk(search.core, [action for action in search.all if action.invoked not in left], search.sure)
+    return Shrunk(search.core, [action for action in search.all if action.invoked not in left], search.minimal)
 
 
-class _Shrinking:
+class _Shrinker:
     def __init__(self, everything: Sequence[Action], core: Sequence[Action], is_contradiction: IsContradiction) -> None:
         self.core = sorted(core, key=lambda action: action.invoked)
         self.all = with_context(everything, self.core)
-        self.sure = True
+        self.minimal = True
         self._is_contradiction = is_contradiction
 
     def run(self) -> None:
@@ -90,9 +91,9 @@ class _Shrinking:
             size = len(self.core)
             while size > 1:
                 size = min((size + 1) // 2, len(self.core))
-                self._drop_pieces(size)
+                self._drop_chunks(size)
         except OutOfTime:
-            self.sure = False
+            self.minimal = False
 
     def _drop_groups(self) -> None:
         """Tries to leave out all observations, or all writes, of a value: if values repeat, only a few of them matter,
@@ -105,7 +106,7 @@ class _Shrinking:
             if smaller:
                 self._drop(smaller)
 
-    def _drop_pieces(self, size: int) -> None:
+    def _drop_chunks(self, size: int) -> None:
         """Tries to leave out each piece of this size, oldest first."""
         at = 0
         while at < len(self.core) and len(self.core) > 1:

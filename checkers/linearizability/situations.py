@@ -1,11 +1,10 @@
-"""The possible states at one moment, so that nobody has to go through everything before it.
+"""Summarizes a history's prefix as the states that were possible at its end.
 
-Judging ends at a return that nothing explains. Shortly before, only a few situations were possible: the register's
-value, and which of the operations under way had happened. They replace everything that had returned by then, and the
-contradiction is searched for among the few operations from there on.
+Shortly before the failing return, only a few states are possible: a register value, and the open operations that had
+taken effect. They replace all completed operations, which leaves a short counterexample.
 
-The search leaves out situations that others cover (frontier.py). So the list is not complete, but sufficient: any
-explanation of the whole history explains the rest of it from one of these situations on.
+The search drops dominated states, so the list is sufficient rather than complete: if the history is linearizable, its
+remainder is linearizable from one of them.
 """
 
 from __future__ import annotations
@@ -24,26 +23,26 @@ from raftstorm.checkers.linearizability.sweep import NO_LIMIT, Configuration, Sw
 
 class Situation(NamedTuple):
     held: Value
-    """NOBODY_CARES: a value that no longer matters."""
+    """The register's value, or NOBODY_CARES if it is never observed."""
     happened: frozenset[int]
-    """Those under way that had happened, by invocation."""
+    """The invocation indexes of the open operations that had taken effect."""
     perhaps: frozenset[int]
-    """Writes under way that may have happened unnoticed, or may still happen."""
+    """The open writes that may have taken effect unobserved, or may still do so."""
 
 
 @dataclass(frozen=True)
 class Known:
-    """Before the event `event`, one of `situations` was there."""
+    """The states that were possible just before `event`."""
 
     event: int
     situations: Sequence[Situation]
 
     def rest(self, actions: Sequence[Action]) -> list[Action]:
-        """The operations that had not returned by then."""
+        """Returns the actions that had not returned before the event."""
         return [action for action in actions if action.returned >= self.event]
 
     def contradicts(self, actions: Sequence[Action], budget: Budget) -> bool:
-        """Whether nothing explains the actions from any of the situations on."""
+        """Returns True if the actions are not linearizable from any of the states."""
         relevant = without_unseen(actions)
         for width in (WIDTH, NO_LIMIT):
             sweep = Sweep(relevant, (NOBODY_CARES,), budget, width=width)
@@ -53,14 +52,14 @@ class Known:
                 return False
             if not sweep.cut:
                 return True
-        raise AssertionError("the last width cuts nothing")
+        raise AssertionError("the last width is unlimited")
 
     def _configurations(self, actions: Sequence[Action]) -> Iterator[Configuration]:
         slot = slots(events(actions))
-        under_way = [action for action in actions if action.invoked < self.event]
+        open_actions = [action for action in actions if action.invoked < self.event]
         for held, happened, perhaps in self.situations:
             done = free = spent = 0
-            for action in under_way:
+            for action in open_actions:
                 bit = slot[action.invoked]
                 if action.invoked in happened or (action.kind == READ and action.value == held):
                     done, spent = (done | bit, spent) if action.certain else (done, spent | bit)
@@ -69,7 +68,7 @@ class Known:
             yield Configuration(held, done, free, spent, None)
 
     def about(self, core: Sequence[Action], context: Sequence[Action]) -> Known:
-        """Reduced to what matters to these actions."""
+        """Projects the states onto the given actions, and drops dominated ones."""
         needed = {value for action in core for value in needs(action)}
         appends = any(action.kind == APPEND for action in (*core, *context))
         inside = {action.invoked for action in core}
@@ -82,12 +81,12 @@ class Known:
             )
             for each in self.situations
         }
-        worth = [each for each in found if not any(_covers(other, each, inside) for other in found)]
-        return Known(self.event, sorted(worth, key=lambda each: (str(each.held), sorted(each.happened))))
+        undominated = [each for each in found if not any(_covers(other, each, inside) for other in found)]
+        return Known(self.event, sorted(undominated, key=lambda each: (str(each.held), sorted(each.happened))))
 
 
 def _covers(one: Situation, other: Situation, core: set[int]) -> bool:
-    """Whether `one`, a different situation, permits everything that `other` does."""
+    """Returns True if `one` strictly dominates `other`."""
     return (
         one != other
         and one.held in (other.held, *([one.held] if other.held == NOBODY_CARES else []))
@@ -98,8 +97,10 @@ def _covers(one: Situation, other: Situation, core: set[int]) -> bool:
 
 
 def known_before_the_end(found: Sequence[Action], starts: Sequence[Value], budget: Budget) -> tuple[Known, int]:
-    """The situations at the invocation of the action whose return nothing explains, or as long before as is remembered,
-    and the event of that return. No value in `starts` explains `found`, all of it."""
+    """Returns the possible states at the failing action's invocation, and the index of its return.
+
+    If the sweep cannot back up that far, a later event is used. `found` must be invalid from every value in `starts`.
+    """
     relevant = without_unseen(found)
     sweep = Sweep(relevant, starts, budget, many=True)
     blocked = sweep.go(len(sweep))
@@ -107,15 +108,17 @@ def known_before_the_end(found: Sequence[Action], starts: Sequence[Value], budge
         sweep = Sweep(relevant, starts, budget)
         blocked = sweep.go(len(sweep))
     assert blocked is not None
-    every = events(relevant)
-    sweep.back(next(at for at, event in enumerate(every) if event[0] == blocked.invoked))
-    event = every[sweep.at][0]
-    under_way = [action for action in relevant if action.invoked < event <= action.returned]
-    slot = slots(every)
-    return Known(event, [_situation(each, under_way, slot) for each in sweep.frontier]), blocked.returned
+    all_events = events(relevant)
+    sweep.back(next(at for at, event in enumerate(all_events) if event[0] == blocked.invoked))
+    event = all_events[sweep.at][0]
+    open_actions = [action for action in relevant if action.invoked < event <= action.returned]
+    slot = slots(all_events)
+    return Known(event, [_situation(each, open_actions, slot) for each in sweep.frontier]), blocked.returned
 
 
-def _situation(here: Configuration, under_way: Sequence[Action], slot: dict[int, int]) -> Situation:
-    happened = (a.invoked for a in under_way if slot[a.invoked] & (here.done if a.certain else here.spent))
-    perhaps = (a.invoked for a in under_way if a.certain and slot[a.invoked] & here.free)
-    return Situation(here.state, frozenset(happened), frozenset(perhaps))
+def _situation(configuration: Configuration, open_actions: Sequence[Action], slot: dict[int, int]) -> Situation:
+    happened = (
+        a.invoked for a in open_actions if slot[a.invoked] & (configuration.done if a.certain else configuration.spent)
+    )
+    perhaps = (a.invoked for a in open_actions if a.certain and slot[a.invoked] & configuration.free)
+    return Situation(configuration.state, frozenset(happened), frozenset(perhaps))

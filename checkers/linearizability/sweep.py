@@ -1,9 +1,8 @@
-"""One sweep through the events of a register: the configurations after each of them, as frontier.py explains.
+"""One pass of the frontier search over a register's events.
 
-A sweep can be limited: by a width (how many configurations are kept), by how many unknown actions may have happened,
-and by `many` (an unknown action may happen any number of times). If it leaves something out because of the width or of
-unknown actions, it is `cut`; a sweep that is not cut and is blocked has proven that nothing explains the events. With
-`many`, too much is permitted: getting through proves nothing then, but being blocked proves all the more.
+A sweep may limit the frontier's width and the number of indeterminate actions used. If a limit drops a configuration,
+the sweep is `cut`. A blocked sweep that is not cut proves the history invalid. With `many`, indeterminate actions may
+be reused; this over-approximates, so only a blocked sweep is conclusive.
 """
 
 from __future__ import annotations
@@ -19,22 +18,23 @@ from raftstorm.checkers.linearizability.needed import NOBODY_CARES, Needed, appe
 from raftstorm.checkers.linearizability.open_actions import Open, events, slots
 
 STEPS_FOR_EACH: Final = 32
-"""Nodes explored at one event for each configuration that the width permits."""
+"""The number of nodes explored per event and unit of width."""
 STEPS_BETWEEN_LOOKS: Final = 2048
-"""Between checks of the time budget."""
+"""The number of steps between checks of the time limit."""
 MOST_COMPARED: Final = 64
 """How many configurations of one bucket are compared with a new one: dominance only saves time."""
 NO_LIMIT: Final = 1 << 62
 REMEMBERED: Final = 4096
-"""Events that a sweep can go back."""
+"""The number of events that a sweep can undo."""
 
 Path: TypeAlias = "tuple[Path, Action, bool] | None"
-"""How a configuration came about, last step first. True: the action is hidden just before the WRITE before it."""
+"""A linked list of linearized actions, latest first. The flag marks an action hidden before the preceding WRITE."""
 
 
 class Configuration(NamedTuple):
-    """`done`: open certain actions that are linearized, `free`: open writes that may be left out, `spent`: unknown
-    actions that happened; each a set of slots."""
+    """A state with three bit sets: linearized actions (`done`), optional writes (`free`) and used indeterminate actions
+    (`spent`).
+    """
 
     state: Value
     done: int
@@ -44,12 +44,11 @@ class Configuration(NamedTuple):
 
 
 Node: TypeAlias = tuple[Configuration, bool]
-"""A configuration between two events. The flag says that everything since the last observation of the state could as
-well be hidden or not have happened, so a WRITE now would be useless."""
+"""A configuration, and a flag that is True if its latest steps are unobserved, which makes another WRITE useless."""
 
 
 class Sweep:
-    """`at`: the number of processed events. `width` and `most_spent` may be changed at any time."""
+    """A resumable pass. `at` counts the processed events; `width` and `most_spent` may change between calls."""
 
     def __init__(
         self,
@@ -79,8 +78,7 @@ class Sweep:
         return len(self._events)
 
     def go(self, end: int) -> Action | None:
-        """Processes the events before the one at `end`. Returns an action whose return nothing explains, if it meets
-        one."""
+        """Processes events up to position `end`. Returns the action whose return blocks the sweep, if any."""
         while self.at < end:
             _, is_return, action = self._events[self.at]
             after = self._return(action) if is_return else self._invoke(action)
@@ -92,7 +90,7 @@ class Sweep:
         return None
 
     def back(self, to: int) -> None:
-        """To its state after `to` events, or as far back as it remembers."""
+        """Rewinds to position `to`, or as far as the saved frontiers allow."""
         while self.at > to and self._before:
             self.at -= 1
             self.frontier = self._before.pop()
@@ -111,8 +109,8 @@ class Sweep:
         return [self._read(each, action, bit) if each.state == action.value else each for each in self.frontier]
 
     @staticmethod
-    def _read(here: Configuration, action: Action, bit: int) -> Configuration:
-        state, done, free, spent, path = here
+    def _read(current: Configuration, action: Action, bit: int) -> Configuration:
+        state, done, free, spent, path = current
         return Configuration(state, done | bit, free, spent, (path, action, False))
 
     def _return(self, action: Action) -> list[Configuration]:
@@ -136,9 +134,10 @@ class Sweep:
         return self._narrow(list(after.values()))
 
     def _explore(self, todo: list[Node], goal: Action) -> Iterator[Configuration]:
-        """All configurations in which `goal` has just been linearized, except those that spent more than others.
+        """Yields the configurations that end by linearizing `goal`.
 
-        Shortest ways first: then a detour over unknown actions is known to be one."""
+        The search is breadth-first, so paths that use unnecessary indeterminate actions are found later and pruned.
+        """
         if goal.kind == IMPOSSIBLE:
             return
         goal_bit = self._open.slot[goal.invoked]
@@ -152,14 +151,14 @@ class Sweep:
             self._count()
             node = queue.popleft()
             for action in self._steps_from(node, goal):
-                there, unseen = self._step(node[0], action)
-                if there.done & goal_bit:
-                    yield there
-                elif action.kind != APPEND or there.state != NOBODY_CARES:
-                    cheaper = seen.setdefault((there.state, there.done, there.free, unseen), [])
-                    if not any(not spent & ~there.spent for spent in cheaper):
-                        cheaper.append(there.spent)
-                        queue.append((there, unseen))
+                successor, unseen = self._step(node[0], action)
+                if successor.done & goal_bit:
+                    yield successor
+                elif action.kind != APPEND or successor.state != NOBODY_CARES:
+                    cheaper = seen.setdefault((successor.state, successor.done, successor.free, unseen), [])
+                    if not any(not spent & ~successor.spent for spent in cheaper):
+                        cheaper.append(successor.spent)
+                        queue.append((successor, unseen))
 
     def _count(self) -> None:
         if self._steps % STEPS_BETWEEN_LOOKS == 0:
@@ -167,30 +166,30 @@ class Sweep:
         self._steps += 1
 
     def _steps_from(self, node: Node, goal: Action) -> Iterator[Action]:
-        """`goal` if it can happen now, and everything worth doing before it: one of each set of twins."""
-        here, unseen = node
+        """Yields `goal` if it is enabled, and one of each group of identical actions worth trying before it."""
+        current, unseen = node
         if goal.kind == APPEND or (goal.kind == WRITE and not unseen):
             yield goal
-        may_spend = here.spent.bit_count() < self.most_spent
-        for twins in self._open.cas.get(here.state, {}).values():
-            yield from self._first(twins, here, 0, may_spend)
+        may_spend = current.spent.bit_count() < self.most_spent
+        for twins in self._open.cas.get(current.state, {}).values():
+            yield from self._first(twins, current, 0, may_spend)
         for twins in self._open.appends.values():
-            # A free one and one that is not are no twins: the second still has to happen.
-            found = {a.invoked: a for free in (0, here.free) for a in self._first(twins, here, free, may_spend)}
+            # Optional and mandatory appends are not interchangeable, so try one of each.
+            found = {a.invoked: a for free in (0, current.free) for a in self._first(twins, current, free, may_spend)}
             yield from (action for action in found.values() if action is not goal)
         if not unseen:
-            for writes in self._useful_writes(here):
-                yield from (action for action in self._first(writes, here, 0, may_spend) if action is not goal)
+            for writes in self._useful_writes(current):
+                yield from (action for action in self._first(writes, current, 0, may_spend) if action is not goal)
 
-    def _useful_writes(self, here: Configuration) -> Iterator[Sequence[Action]]:
+    def _useful_writes(self, current: Configuration) -> Iterator[Sequence[Action]]:
         for value, twins in self._open.writes.items():
-            waiting = self._open.reads.get(value, 0) & ~here.done
+            waiting = self._open.reads.get(value, 0) & ~current.done
             if waiting or value in self._open.cas or self._open.appends:
                 yield twins
 
-    def _first(self, twins: Sequence[Action], here: Configuration, free: int, may_spend: bool) -> Iterator[Action]:
-        """The first of them that has not happened; unknown ones come last."""
-        slot, done = self._open.slot, here.done | free
+    def _first(self, twins: Sequence[Action], current: Configuration, free: int, may_spend: bool) -> Iterator[Action]:
+        """Yields the first of the identical actions that has not been linearized. Indeterminate ones come last."""
+        slot, done = self._open.slot, current.done | free
         for twin in twins:
             if twin.certain:
                 if not done & slot[twin.invoked]:
@@ -198,13 +197,13 @@ class Sweep:
                     return
             elif not may_spend:
                 return
-            elif self._many or not here.spent & slot[twin.invoked]:
+            elif self._many or not current.spent & slot[twin.invoked]:
                 yield twin
                 return
 
-    def _step(self, here: Configuration, action: Action) -> Node:
+    def _step(self, current: Configuration, action: Action) -> Node:
         """Linearizes the action, and all open reads that are satisfied then."""
-        state, done, free, spent, path = here
+        state, done, free, spent, path = current
         bit = self._open.slot[action.invoked]
         if action.certain:
             done |= bit
@@ -222,7 +221,7 @@ class Sweep:
         return Configuration(state, done | waiting, free, spent, path), unseen
 
     def _narrow(self, found: list[Configuration]) -> list[Configuration]:
-        """Without configurations that others cover; only the best of them if there are too many."""
+        """Drops dominated configurations, and trims the rest to the width."""
         if len(found) > 1:
             found.sort(key=self._cost)
             found = self._undominated(found)
@@ -246,13 +245,13 @@ class Sweep:
                 kept.append(each)
         if len(kept) <= self.width:
             return kept
-        # One of each bucket in turn: what is cut should differ little from what stays.
+        # Interleave the buckets, so that trimming keeps the frontier diverse.
         rounds = zip_longest(*buckets.values())
         return [each for row in rounds for each in row if each is not None]
 
 
 def _covers(one: Configuration, other: Configuration, reads: int, blind: int) -> bool:
-    """Whether `one` can do all that `other` can; state and compare-and-sets done are equal."""
+    """Returns True if `one` dominates `other`, given equal states and compare-and-sets."""
     return not (
         (other.done & ~one.done & reads)
         or (one.spent & ~other.spent)
@@ -265,7 +264,7 @@ def _keep(found: dict[tuple[Value, int, int, int], Configuration], each: Configu
 
 
 def unfold(path: Path) -> list[Action]:
-    """The actions in order, hidden ones just before the WRITE that hides them."""
+    """Returns the actions in order, hidden ones just before the WRITE that hides them."""
     steps: list[tuple[Action, bool]] = []
     while path is not None:
         path, action, hidden = path

@@ -1,8 +1,7 @@
-"""Asks repeatedly whether a few actions contradict each other, at a few times the cost of the first answer.
+"""Limits the cost of shrinking to a small multiple of the cost of the verdict.
 
-To find an explanation, we try what can be left out. One such attempt can be far harder than the history itself was,
-since weakened actions can happen in many more ways. So attempts are measured by the search's own steps and by actions,
-never by a clock: the result is the same on every machine.
+A shrinking attempt can be much harder than the original history, because weakened actions allow more orders. Cost is
+counted in budget checks and actions, not seconds, so that every machine produces the same counterexample.
 """
 
 from __future__ import annotations
@@ -15,17 +14,17 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability.actions import Action
 
 TIMES: Final = 2
-"""All attempts together may check the budget this many times as often as judging did."""
+"""Shrinking may use this multiple of the budget checks that the verdict used."""
 LOOKS: Final = 64
-"""They may always check it this often."""
+"""The number of budget checks that shrinking gets in addition."""
 FREE: Final = 4
-"""A search that has hardly begun may check it this often."""
+"""The number of budget checks per attempt that are not charged."""
 SHARE: Final = 8
-"""One attempt may take this fraction of the total."""
+"""One attempt may use the remaining checks divided by this number."""
 ACTIONS: Final = 4
-"""How many actions may be examined in all, for each judged one."""
+"""Shrinking may examine this many actions for each action in the history."""
 FEWEST: Final = 5_000
-"""This counts for at least so many actions."""
+"""Shorter histories get the allowance of a history of this length."""
 
 
 class Looks:
@@ -35,16 +34,16 @@ class Looks:
         self.count = 0
         self._most = most
         self._seconds_left = budget.seconds_left
-        self.budget = Budget(seconds_left=self._look)
+        self.budget = Budget(seconds_left=self._check)
 
-    def _look(self) -> float:
+    def _check(self) -> float:
         self.count += 1
         return self._seconds_left() if self.count <= self._most else 0.0
 
 
 @dataclass
 class Tries:
-    """`sure` becomes False if an attempt was given up, which counts as no contradiction."""
+    """The remaining shrinking budget. An abandoned attempt counts as valid, and sets `sure` to False."""
 
     budget: Budget
     looks: int
@@ -52,24 +51,24 @@ class Tries:
     actions: int
     """Actions that may still be examined."""
     sure: bool = True
-    _given: tuple[int, int] = field(init=False)
+    _initial: tuple[int, int] = field(init=False)
 
     def __post_init__(self) -> None:
-        self._given = self.looks, self.actions
+        self._initial = self.looks, self.actions
 
     @classmethod
-    def after(cls, judging: Looks, actions: int, budget: Budget) -> Tries:
-        """`judging`: what it cost to judge the history, with this many actions."""
-        return cls(budget, LOOKS + TIMES * judging.count, ACTIONS * max(actions, FEWEST))
+    def after(cls, verdict_cost: Looks, actions: int, budget: Budget) -> Tries:
+        """Creates a budget from the cost of the verdict and the number of actions."""
+        return cls(budget, LOOKS + TIMES * verdict_cost.count, ACTIONS * max(actions, FEWEST))
 
     def anew(self, actions: int | None = None) -> None:
-        """Starts counting again, for another way to explain the same history, with at most this many actions."""
-        self.looks, self.actions = self._given
+        """Resets the budget for another shrinking strategy, optionally with a lower action limit."""
+        self.looks, self.actions = self._initial
         self.actions = self.actions if actions is None else min(actions, self.actions)
         self.sure = True
 
     def run(self, contradicts: Callable[[Sequence[Action], Budget], bool], actions: Sequence[Action]) -> bool:
-        """Raises OutOfTime when everything is used up, or the budget is."""
+        """Runs one attempt. Raises OutOfTime when the budget is exhausted."""
         self.actions -= len(actions)
         if self.actions < 0 or self.looks <= 0 or self.budget.seconds_left() <= 0:
             raise OutOfTime

@@ -1,13 +1,11 @@
-"""Registers that report versions: values that are [version value], as Jepsen's tests of etcd record them.
+"""Supports registers whose values are [version value], as in Jepsen's etcd tests.
 
-A write is invoked with [nil v] and answered with [version v], a compare-and-set with [nil [old new]] and [version [old
-new]], a read with [nil nil] and [version v]. All operations together show whether a history is of that kind: some
-answer has a number in place of the nil in its invocation, which cannot happen to a value that a register stores, and
-all others fit. If that remains open, or something does not fit, the history is refused.
+A write is invoked with [nil v] and returns [version v]; compare-and-sets and reads are analogous. A history has this
+form if some response replaces the nil with a number, which cannot happen to a plain value. A history that is ambiguous,
+or fits only partly, is rejected.
 
-The register is then judged by its values. Versions are additional evidence: they grow with every write of a key, so
-they show in which order writes happened, as log indexes do (checkers/sequential/by_index.py), whatever the values are.
-A read of [nil nil] proves nothing, as in Jepsen's own model.
+The values are checked as usual. Versions increase with every write, so they are also checked like log indexes
+(checkers/sequential/by_index.py). A read of [nil nil] is ignored, as in Jepsen's model.
 """
 
 from __future__ import annotations
@@ -29,27 +27,29 @@ _KINDS: Final = {"index-behind": "old-version", "shared-index": "shared-version"
 
 
 def without_versions(operations: Sequence[Operation]) -> Sequence[Operation] | None:
-    """The operations with plain values, and their versions as log indexes; None if there are no versions. Raises
-    NotARegister if some fit and some do not, and if it remains open."""
-    first = _first_telling(operations)
-    if first is None or not _asks_for_version(first.invoke.value):
+    """Moves versions from the values to the log indexes, or returns None if the history has no versions.
+
+    Raises NotARegister if the history is ambiguous or fits only partly.
+    """
+    first = _first_informative(operations)
+    if first is None or not _has_nil_version(first.invoke.value):
         return None
-    if isinstance(operations, Table) and _plainly_none(operations):
+    if isinstance(operations, Table) and _clearly_unversioned(operations):
         return None
     happened = [op for op in operations if op.outcome is not EventType.FAIL]
-    if not any(_asks_for_version(op.invoke.value) and _tells_version(op) for op in happened):
-        _refuse_open(happened)
+    if not any(_has_nil_version(op.invoke.value) and _reports_version(op) for op in happened):
+        _reject_ambiguous(happened)
         return None
-    odd = next((op for op in happened if not _fits(op)), None)
-    if odd is not None:
-        raise NotARegister(odd.invoked, f"{odd.f} of {odd.value!r} is not [version value], as others are")
+    misfit = next((op for op in happened if not _fits(op)), None)
+    if misfit is not None:
+        raise NotARegister(misfit.invoked, f"{misfit.f} of {misfit.value!r} is not [version value], as others are")
     return [_plain(op) for op in happened if op.f not in READS or op.value != [None, None]]
 
 
-def _first_telling(operations: Sequence[Operation]) -> Operation | None:
-    """The first write or compare-and-set that did not fail; if there is none, the first read."""
+def _first_informative(operations: Sequence[Operation]) -> Operation | None:
+    """Returns the first write or compare-and-set that did not fail; if there is none, the first read."""
     if isinstance(operations, Table):
-        import numpy as np  # which such operations have taken already
+        import numpy as np  # already loaded for a Table
 
         from raftstorm.checkers.columns import FAIL, Operations
 
@@ -61,27 +61,26 @@ def _first_telling(operations: Sequence[Operation]) -> Operation | None:
     return first or next(iter(operations), None)
 
 
-def _plainly_none(operations: Table) -> bool:
-    """Whether a long history has no versions, for example because it has compare-and-sets from null, as far as that
-    shows without creating its operations."""
-    import numpy as np  # which such operations have taken already
+def _clearly_unversioned(operations: Table) -> bool:
+    """Rules out versions in a long history without creating its Operation objects, where that is possible."""
+    import numpy as np  # already loaded for a Table
 
     from raftstorm.checkers.columns import OK, Operations
 
     assert isinstance(operations, Operations)
-    answered = operations.outcome == OK
-    asked = np.flatnonzero(answered & operations.asked_from_null())
-    told = any(_begins_with_number(value) for value in operations.values(asked))
-    return not told and bool((answered & ~operations.with_f(*READS)).any())
+    completed = operations.outcome == OK
+    request = np.flatnonzero(completed & operations.asked_from_null())
+    versioned = any(_begins_with_number(value) for value in operations.values(request))
+    return not versioned and bool((completed & ~operations.with_f(*READS)).any())
 
 
-def _refuse_open(happened: Sequence[Operation]) -> None:
-    """If no write was answered, a written [nil 3] may or may not be the [1 3] that was read."""
-    told = next((op for op in happened if op.f in READS and _tells_version(op)), None)
+def _reject_ambiguous(happened: Sequence[Operation]) -> None:
+    """Rejects a history without acknowledged writes, in which a read of [1 3] may or may not include a version."""
+    versioned = next((op for op in happened if op.f in READS and _reports_version(op)), None)
     changes = [op for op in happened if op.f not in READS]
-    if told is not None and all(op.outcome is EventType.INFO and _asks_for_version(op.value) for op in changes):
+    if versioned is not None and all(op.outcome is EventType.INFO and _has_nil_version(op.value) for op in changes):
         raise NotARegister(
-            told.invoked, f"whether {told.value!r} is [version value] is left open: no write was answered"
+            versioned.invoked, f"whether {versioned.value!r} is [version value] is ambiguous: no write was acknowledged"
         )
 
 
@@ -89,11 +88,11 @@ def _is_pair(value: Any) -> bool:
     return isinstance(value, list | tuple) and len(value) == 2
 
 
-def _asks_for_version(value: Any) -> bool:
+def _has_nil_version(value: Any) -> bool:
     return _is_pair(value) and value[0] is None
 
 
-def _tells_version(op: Operation) -> bool:
+def _reports_version(op: Operation) -> bool:
     return op.outcome is EventType.OK and _begins_with_number(op.value)
 
 
@@ -102,13 +101,13 @@ def _begins_with_number(value: Any) -> bool:
 
 
 def _fits(op: Operation) -> bool:
-    asked = op.invoke.value
+    request = op.invoke.value
     if op.f in READS:
-        answered = op.outcome is not EventType.OK or _tells_version(op) or _asks_for_version(op.value)
-        return answered and (asked is None or _asks_for_version(asked))
-    if not _asks_for_version(asked) or (op.f == "cas" and not _is_pair(asked[1])):
+        completed = op.outcome is not EventType.OK or _reports_version(op) or _has_nil_version(op.value)
+        return completed and (request is None or _has_nil_version(request))
+    if not _has_nil_version(request) or (op.f == "cas" and not _is_pair(request[1])):
         return False
-    return _is_pair(op.value) and canonical(op.value[1]) == canonical(asked[1])
+    return _is_pair(op.value) and canonical(op.value[1]) == canonical(request[1])
 
 
 def _plain(op: Operation) -> Operation:
@@ -119,16 +118,16 @@ def _plain(op: Operation) -> Operation:
         if completion.actual is not msgspec.UNSET and _is_pair(completion.actual):
             changes |= {"actual": completion.actual[1]}
         completion = msgspec.structs.replace(completion, **changes)
-    return msgspec.structs.replace(op, value=value, invoke=_asked(op.invoke), completion=completion)
+    return msgspec.structs.replace(op, value=value, invoke=_strip_version(op.invoke), completion=completion)
 
 
-def _asked(event: Event) -> Event:
+def _strip_version(event: Event) -> Event:
     return msgspec.structs.replace(event, value=event.value[1] if _is_pair(event.value) else event.value)
 
 
 def against_versions(operations: Sequence[Operation], initial: Any) -> Anomaly | None:
-    """The first contradiction of the versions of one key's operations."""
-    from raftstorm.checkers.sequential.by_index import against_the_log  # which takes numpy: few histories have versions
+    """Returns the first version anomaly of one key, if any."""
+    from raftstorm.checkers.sequential.by_index import against_the_log  # imports numpy; rarely needed
 
     found = against_the_log(operations, replay=initial is None)
     if not found:

@@ -1,4 +1,4 @@
-"""Numbers values that are integers or null, without creating an object for any of them.
+"""Assigns dense codes to integer and null values, without creating Python objects.
 
 `Names` (checkers/lines.py) numbers values of all kinds, and is the reference for this in the tests.
 """
@@ -13,28 +13,28 @@ import numpy as np
 from raftstorm.checkers.columns import NONE, Column
 from raftstorm.checkers.lines import NULL
 
-_OWN: Final = 2
-"""Reserved numbers: 0 is the initial value's, 1 null's, unless that is the initial value."""
+_RESERVED: Final = 2
+"""The number of reserved codes: 0 is the initial value, and 1 is null unless null is the initial value."""
 _SPARSE: Final = 8
 """If the largest value is more than this many times their count, they are numbered in sorted order instead."""
 
 
 class WholeNumbers:
-    """As numbers from 0 on, the first of which belongs to the initial value."""
+    """Maps integer values to codes starting at 0, the code of the initial value."""
 
     def __init__(self, initial: Hashable, columns: Sequence[Column]) -> None:
-        """`columns`: everything that will be numbered, with NONE for missing values."""
+        """Indexes all values in `columns`, where NONE marks a missing value."""
         self._initial = initial
         largest, count = max(int(column.max(initial=0)) for column in columns), sum(map(len, columns))
         self._sorted: Column | None = None
-        """None: each value is its own position."""
+        """The distinct values if they are sparse, or None if each value is its own position."""
         if largest > _SPARSE * count:
             self._sorted = np.unique(np.concatenate([column[column >= 0] for column in columns]))
-        self._length = _OWN + (largest + 1 if self._sorted is None else len(self._sorted))
+        self._length = _RESERVED + (largest + 1 if self._sorted is None else len(self._sorted))
 
     def numbers(self, values: Column) -> Column:
-        places = values if self._sorted is None else np.searchsorted(self._sorted, values)
-        found: Column = places + _OWN
+        positions = values if self._sorted is None else np.searchsorted(self._sorted, values)
+        found: Column = positions + _RESERVED
         found[values == NONE] = NONE
         found[values == NULL] = 0 if self._initial is None else 1
         if isinstance(self._initial, int):
@@ -45,7 +45,7 @@ class WholeNumbers:
         return self._length
 
     def known(self, values: Iterable[Hashable]) -> list[int]:
-        """The numbers of those that have one."""
+        """Returns the codes of the values that have one."""
         return [number for value in values if (number := self._number(value)) is not None]
 
     def _number(self, value: Hashable) -> int | None:
@@ -54,11 +54,11 @@ class WholeNumbers:
         if not isinstance(value, int) or value < 0:
             return None
         if self._sorted is None:
-            return value + _OWN if value + _OWN < self._length else None
+            return value + _RESERVED if value + _RESERVED < self._length else None
         at = int(np.searchsorted(self._sorted, value))
-        return at + _OWN if at < len(self._sorted) and self._sorted[at] == value else None
+        return at + _RESERVED if at < len(self._sorted) and self._sorted[at] == value else None
 
     def all(self) -> list[Hashable]:
-        """By number."""
-        values = range(self._length - _OWN) if self._sorted is None else self._sorted.tolist()
+        """Returns all values, indexed by code."""
+        values = range(self._length - _RESERVED) if self._sorted is None else self._sorted.tolist()
         return [self._initial, None, *values]

@@ -1,4 +1,4 @@
-"""Operations in words, for people: who did what, and when it was known."""
+"""Formats register operations for anomaly descriptions."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 
 LONGEST_VALUE: Final = 60
-"""Characters of a value that are shown."""
+"""The maximum number of characters shown for a value."""
 
 
 def value(any_value: Any) -> str:
-    """A JSON value as JSON, shortened."""
+    """Formats a value as JSON, truncated if it is long."""
     text = msgspec.json.encode(any_value).decode()
     return text if len(text) <= LONGEST_VALUE else text[: LONGEST_VALUE - 3] + "..."
 
 
 def argument(any_value: Any) -> str:
-    """A JSON value as a shell argument."""
+    """Formats a JSON value as a shell argument."""
     return shlex.quote(msgspec.json.encode(any_value).decode())
 
 
 def needed(op: Operation) -> Any:
-    """The value that an operation which succeeded must have found."""
+    """Returns the value that a successful read or compare-and-set observed."""
     if op.f != "cas":
         return op.value
     return op.value[0] if op.completion is None or op.matched else op.completion.actual
@@ -37,44 +37,44 @@ def at(time_ns: int) -> str:
 
 
 def did(op: Operation) -> str:
-    """'process 7 read 41 at 12.310 s'"""
+    """Returns text such as 'process 7 read 41 at 12.310 s'."""
     return f"process {op.process} {_verb(op)} {_when(op)}"
 
 
 def had_done(op: Operation) -> str:
-    """'process 3's write of 52 had been acknowledged at 12.020 s', 'process 7 had read 41 at 12.310 s'"""
+    """Describes an operation in the past perfect, such as "process 7 had read 41 at 12.310 s"."""
     return f"process {op.process} had {_verb(op)} {_when(op)}" if is_observation(op) else f"{deed(op)} {ended(op)}"
 
 
 def ended(op: Operation) -> str:
-    """'had been acknowledged at 12.020 s'"""
+    """Returns text such as 'had been acknowledged at 12.020 s'."""
     return f"had been acknowledged {_when(op)}" if op.outcome is EventType.OK else f"had been sent {_sent(op)}"
 
 
 def deed(op: Operation) -> str:
-    """'process 3's write of 52', 'process 3's compare-and-set from 4 to 52'"""
+    """Returns text such as 'process 3's write of 52', 'process 3's compare-and-set from 4 to 52'."""
     return f"process {op.process}'s {what(op)}"
 
 
 def what(op: Operation) -> str:
-    """'write of 52'"""
+    """Returns text such as 'write of 52'."""
     if op.f == "cas":
         return f"compare-and-set from {value(op.value[0])} to {value(op.value[1])}"
     return f"{op.f} of {value(op.value)}"
 
 
 def sent(op: Operation) -> str:
-    """'was sent at 12.020 s'"""
+    """Returns text such as 'was sent at 12.020 s'."""
     return f"was sent {_sent(op)}"
 
 
 def between(op: Operation) -> str:
-    """With both ends: 'process 3's write of 52 (12.010 s to 12.020 s)'"""
+    """Describes an operation with its interval, such as "process 3's write of 52 (12.010 s to 12.020 s)"."""
     return f"{_subject(op)} {ends(op)}"
 
 
 def ends(op: Operation) -> str:
-    """'(12.010 s to 12.020 s)', '(from 12.010 s, outcome unknown)'"""
+    """Returns text such as '(12.010 s to 12.020 s)', '(from 12.010 s, outcome unknown)'."""
     begin = f"{op.invoke.time / 1e9:.3f} s"
     if op.outcome is EventType.OK and op.completion is not None:
         return f"({begin} to {op.completion.time / 1e9:.3f} s)"
@@ -82,7 +82,7 @@ def ends(op: Operation) -> str:
 
 
 def is_observation(op: Operation) -> bool:
-    """Reads, and compare-and-sets that did not match."""
+    """Returns True for a read, or a compare-and-set that did not match."""
     return op.f in READS or (op.f == "cas" and op.outcome is EventType.OK and not op.matched)
 
 

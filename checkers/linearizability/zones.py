@@ -1,28 +1,28 @@
-"""The fast algorithm: O(n log n), exact, for registers in which every value that was seen has one writer.
+"""Decides linearizability in O(n log n) for registers in which every observed value has one writer.
 
 Gibbons and Korach ("Testing Shared Memories", SIAM J. Comput. 26(4), 1997, section 4) decide atomicity of a register
 whose reads are known to come from certain writes by looking at clusters (a write with its reads) and their zones.
-Here the same is done for blocks, which are chains of clusters joined by compare-and-sets, after unknown outcomes have
-been settled. Why it is right, step by step:
+Here the same is done for blocks, which are chains of clusters joined by compare-and-sets, after indeterminate outcomes
+have been settled. Proof:
 
-1. Unknown outcomes. Call a value seen if a certain action needs it (a read, or the expected value of a matched
-   compare-and-set) or, transitively, if an unknown compare-and-set whose new value was seen expects it. An unknown
-   action whose value was not seen can be left out: in any linearization, take out all of them together. While one of
-   their values was the state, no action that remains needed the state, for it would have needed an unseen value; so
-   nobody notices that the state is an older one. An unknown action whose value was seen and that is the only writer
-   of it certainly happened, some time after its invocation: it is certain, with no end. A seen value with two possible
+1. Indeterminate outcomes. Call a value seen if a certain action needs it (a read, or the expected value of a matched
+   compare-and-set) or, transitively, if an indeterminate compare-and-set whose new value was seen expects it. An
+   unknown action whose value was not seen can be left out: in any linearization, take out all of them together. While
+   one of their values was the state, no action that remains needed the state, for it would have needed an unseen value;
+   so no action can detect the removal. An indeterminate action whose value was seen and that is the only writer of it
+   certainly happened, some time after its invocation: it is certain, with no end. A seen value with two possible
    writers is where this algorithm stops (`Ambiguous`); the initial value counts as written before all events.
-   Writers of values that nobody saw may share a value.
+   Unobserved values may have several writers.
 
-2. Blocks. Now every action is certain. In a linearization, what reads v stands between v's writer and the next action
+2. Blocks. Now every action is certain. In a linearization, a read of v lies between v's writer and the next action
    that writes. A compare-and-set from v is itself that next action. So the actions fall into blocks: a plain write
    (or the initial value), its reads, the compare-and-set from its value if there is one, the reads of that, and so on.
    A block's order is forced except among reads of one value, and no other block can begin inside it. So
    a linearization is an order of whole blocks. Two compare-and-sets from one value, a chain of them that runs in a
-   circle, and a value without a writer are contradictions.
+   cycle, and a value without a writer are contradictions.
 
 3. Inside a block, the forced order agrees with time iff no action returned before one of an earlier group was invoked:
-   each is compared with the latest invocation before its group. Reads of one value can stand in order of invocation.
+   each is compared with the latest invocation before its group. Reads of one value are sorted by invocation.
 
 4. Between blocks. Let f(B) be the earliest return in B and s(B) the latest invocation in B. Some action of A
    precedes some action of B in time iff f(A) < s(B); write A -> B. An order of the blocks exists iff -> has no cycle.
@@ -50,21 +50,21 @@ BEFORE_ALL: Final = -1
 
 
 def decide(actions: Sequence[Action], initial: Value) -> Outcome:
-    """Raises Ambiguous if a value that was seen may have more than one writer."""
+    """Decides linearizability. Raises Ambiguous if an observed value may have several writers."""
     clusters = Clusters(actions, initial)
     if clusters.contradictions:
         return clusters.contradictions[0]
     chains = list(clusters.chains())
-    wrong = next((each for chain in chains if (each := _inside(chain))), None) or clusters.cycle(chains)
-    if wrong is not None:
-        return wrong
+    violation = next((each for chain in chains if (each := _check_block(chain))), None) or clusters.cycle(chains)
+    if violation is not None:
+        return violation
     blocks = sorted(map(Block, chains), key=lambda block: block.place)
-    wrong = _between(blocks, clusters)
-    return wrong or Linearizable([action for block in blocks for action in block.in_order()])
+    violation = _check_block_order(blocks, clusters)
+    return violation or Linearizable([action for block in blocks for action in block.in_order()])
 
 
 class Block:
-    """Clusters that must follow each other directly, with f, s and p of the theory."""
+    """A chain of clusters that must be contiguous, with the bounds f, s and p from the proof above."""
 
     __slots__ = ("chain", "f", "place", "s")
 
@@ -83,7 +83,7 @@ class Block:
             yield from sorted(cluster.reads, key=lambda read: read.invoked)
 
     def witnesses(self, clusters: Clusters) -> Iterator[Action]:
-        """The actions that make f and s what they are, and what ties them together."""
+        """Yields the actions that determine f and s, and the compare-and-sets that link them."""
         f_at = next((i for i, cluster in enumerate(self.chain) if _has(cluster, "returned", self.f)), 0)
         s_at = next((i for i, cluster in enumerate(self.chain) if _has(cluster, "invoked", self.s)), 0)
         for cluster in self.chain[f_at], self.chain[s_at]:
@@ -97,36 +97,36 @@ def _has(cluster: Cluster, moment: str, index: int) -> bool:
 
 
 def _links(chain: Sequence[Cluster], first: int, last: int) -> Iterator[Action]:
-    """The compare-and-sets that join clusters `first` to `last`."""
+    """Yields the compare-and-sets that join clusters `first` to `last`."""
     for cluster in chain[first:last]:
         if cluster.successor is not None:
             yield cluster.successor
 
 
-def _inside(chain: Sequence[Cluster]) -> Contradiction | None:
-    """Step 3: an action that returned before one was invoked that must come before it."""
+def _check_block(chain: Sequence[Cluster]) -> Contradiction | None:
+    """Step 3: finds an action that returned before one of its predecessors was invoked."""
     latest, latest_at, latest_action = BEFORE_ALL, 0, None
     for at, cluster in enumerate(chain):
         for group in ((cluster.writer,) if cluster.writer is not None else ()), cluster.reads:
             for action in group:
                 if action.returned < latest and latest_action is not None:
-                    return Contradiction(_once([latest_action, *_links(chain, latest_at, at), action]))
+                    return Contradiction(_deduplicate([latest_action, *_links(chain, latest_at, at), action]))
             for action in group:
                 if action.invoked > latest:
                     latest, latest_at, latest_action = action.invoked, at, action
     return None
 
 
-def _between(blocks: Sequence[Block], clusters: Clusters) -> Contradiction | None:
-    """Step 5: two blocks of which each must come before the other."""
+def _check_block_order(blocks: Sequence[Block], clusters: Clusters) -> Contradiction | None:
+    """Step 5: finds two blocks that must each precede the other."""
     latest: Block | None = None
     for block in blocks:
         if latest is not None and block.f < latest.s:
-            return Contradiction(_once([*latest.witnesses(clusters), *block.witnesses(clusters)]))
+            return Contradiction(_deduplicate([*latest.witnesses(clusters), *block.witnesses(clusters)]))
         if latest is None or block.s > latest.s:
             latest = block
     return None
 
 
-def _once(actions: Sequence[Action]) -> list[Action]:
+def _deduplicate(actions: Sequence[Action]) -> list[Action]:
     return list({action.invoked: action for action in actions}.values())

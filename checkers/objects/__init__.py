@@ -1,16 +1,15 @@
-"""Linearizability of every object except single registers (../linearizability): queues, stacks, sets, counters, locks,
-and anything else that has a model (../models). Reading order:
+"""Checks linearizability of queues, stacks, sets, counters, locks and any other object with a model (../models).
 
-1. outcome.py     the result of an algorithm
-2. search.py      the general search, for any model; open_actions.py its bookkeeping
-3. lives.py       elements that are put in and taken out; moments.py when a container can have been empty
-4. fifo.py, lifo.py, bag.py, membership.py: the fast algorithms and their proofs; counts.py a tree of numbers;
-               sums.py what any two reads of a counter imply;
-               fifo_pairs.py, lifo_depth.py (with lifo_places.py) for repeated elements; greedy.py what they try first
-5. decide.py      which of them decides
-6. shrink.py      from a contradiction to a minimal one; cuts.py what remains without the beginning;
-               explain.py, words.py from there to words
-7. checker.py     all keys; tests/checkers/objects/validate.py checks the certificates
+Single registers have their own package, ../linearizability. Reading order:
+
+1. outcome.py: the result of an algorithm
+2. search.py, open_actions.py, drains.py: the general search
+3. lives.py, moments.py, counts.py: element lifetimes, and when a container can be empty
+4. fifo.py, lifo.py, bag.py, membership.py, sums.py: log-linear algorithms, with proofs
+5. greedy.py, fifo_pairs.py, lifo_depth.py, lifo_places.py: searches for repeated elements
+6. decide.py: chooses the algorithm
+7. shrink.py, cuts.py, explain.py, beginnings.py, words.py: minimal counterexamples and their descriptions
+8. checker.py: the entry point
 """
 
 from raftstorm.checkers.objects.checker import ObjectLinearizability, ObjectResult, check_object

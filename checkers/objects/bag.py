@@ -1,15 +1,11 @@
-"""Unordered queues: exact, in O(n log n).
+"""Decides linearizability of unordered queues in O(n log n), in two cases.
 
-There are two cases; outside of them the result is OutOfReach:
-
-1. A single element, whose absence no operation depends on (checkers/models/containers.py splits queues into such parts,
-   if it can), added and taken any number of times. Adding as early as possible and taking as late as possible is best:
-   more copies never do harm. So if there is a linearization, there is one with each addition at its invocation and each
-   taking just before its return. That only requires counting: when the n-th taking returns, n additions must have been
-   invoked.
-2. Every element is different; then operations that found the queue empty can be judged too. Elements do not affect each
-   other, so steps 3 and 4 of fifo.py about moments and places are all that is needed, without an order within a place.
-   Elements that are known to be taken have no other deadline; lost ones are due only where the queue was found empty.
+1. There is one element, added and removed any number of times, and no operation finds the queue empty. (The model
+   splits a history into such parts when it can.) Extra copies never hurt, so each addition can take effect at its
+   invocation and each removal just before its return. It suffices that n additions have been invoked when the n-th
+   removal returns.
+2. All elements are distinct. Then steps 3 and 4 of fifo.py apply without the ordering constraints: an element that is
+   never returned has a deadline only if the queue is later found empty.
 """
 
 from __future__ import annotations
@@ -28,7 +24,7 @@ NAME: Final = "elements one by one, log-linear"
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Raises OutOfReach."""
+    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
     one = len({a.call.input if a.call.f in ADDS else a.call.output for a in actions}) == 1
     if one and not any(action.call.f == DRAIN or asks_for_absence(action.call) for action in actions):
         return _counted(actions)
@@ -54,15 +50,15 @@ def _counted(actions: Sequence[Action]) -> Outcome:
 
 
 def _witness(lives: Lives) -> list[Action]:
-    """Everything with its moment, in order, as in fifo.py, but without an order of elements."""
+    """Builds the linearization, as in fifo.py but without ordering the elements."""
     empties = sorted(lives.empties, key=lambda empty: empty.moment)
-    places = [empty.moment for empty in empties]
-    found = [(empty.moment, place, 2, empty.action) for place, empty in enumerate(empties)]
+    boundaries = [empty.moment for empty in empties]
+    found = [(empty.moment, epoch, 2, empty.action) for epoch, empty in enumerate(empties)]
     for life in lives:
-        place = bisect_left(places, life.taken_from)
-        added = max(life.added_from, places[place - 1] if place else -NEVER)
-        found.append((added, place, 0, life.add))
+        epoch = bisect_left(boundaries, life.taken_from)
+        added = max(life.added_from, boundaries[epoch - 1] if epoch else -NEVER)
+        found.append((added, epoch, 0, life.add))
         if life.take is not None:
-            found.append((max(added, life.taken_from), place, 1, life.take))
+            found.append((max(added, life.taken_from), epoch, 1, life.take))
     found.sort(key=lambda each: each[:3])
     return [each[3] for each in found]

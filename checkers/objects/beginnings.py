@@ -1,6 +1,6 @@
-"""The value with which an object may have begun, if nothing else explains what somebody saw: only a hint.
+"""Suggests an --initial value when an operation observed something that was never added.
 
-It is given only if it is true: with that value, everything that had happened by then can be explained.
+The hint is given only if that value makes the history up to the operation linearizable.
 """
 
 from __future__ import annotations
@@ -18,21 +18,20 @@ from raftstorm.checkers.objects.decide import decide
 from raftstorm.checkers.objects.outcome import Linearizable
 
 MOST_LOOKS: Final = 20
-"""Of the budget: a hint is not worth more."""
+"""The maximum number of budget checks spent on verifying a hint."""
 
 
 def hint(model: Model, op: Operation, operations: Sequence[Operation]) -> str:
-    """' (if it was there from the beginning: --initial ...)', or nothing. `operations`: all operations of the
-    object."""
+    """Returns the hint for `op`, or an empty string. `operations` are all operations on the object."""
     before = [other for other in operations if other.invoked < op.returned]
-    value = _beginning(model, op, before)
+    value = _guess_initial(model, op, before)
     if value is None or not _explains(model, value, before, op):
         return ""
-    return f" (if it was there from the beginning: --initial {argument(value)})"
+    return f" (if that is the initial value, use --initial {argument(value)})"
 
 
-def _beginning(model: Model, op: Operation, before: Sequence[Operation]) -> Any:
-    """What the operation alone suggests."""
+def _guess_initial(model: Model, op: Operation, before: Sequence[Operation]) -> Any:
+    """Guesses the initial value from one operation."""
     if op.f == "release":
         return op.process if model.name.endswith("mutex") and model.name != "fenced-mutex" else None
     if model.name == "counter":
@@ -40,11 +39,13 @@ def _beginning(model: Model, op: Operation, before: Sequence[Operation]) -> Any:
     if model.name == "multi-register":
         return {key: value for f, key, value in op.value if f in ("r", "read") and value is not None} or None
     sent = {canonical(other.invoke.value) for other in before if other.f in ("add", "enqueue", "push")}
-    return [element for element in _shown(op) if element is not None and canonical(element) not in sent] or None
+    return [
+        element for element in _returned_elements(op) if element is not None and canonical(element) not in sent
+    ] or None
 
 
-def _shown(op: Operation) -> Sequence[Any]:
-    """For a container or a set: the elements that an answer names."""
+def _returned_elements(op: Operation) -> Sequence[Any]:
+    """Returns the elements in the response of a container or set operation."""
     if op.f in ("dequeue", "pop"):
         return [op.value]
     if op.f == "contains":
@@ -53,8 +54,8 @@ def _shown(op: Operation) -> Sequence[Any]:
 
 
 def _explains(model: Model, value: Any, before: Sequence[Operation], op: Operation) -> bool:
-    looks = iter(range(MOST_LOOKS))
-    budget = Budget(seconds_left=lambda: float(next(looks, None) is not None))
+    checks = iter(range(MOST_LOOKS))
+    budget = Budget(seconds_left=lambda: float(next(checks, None) is not None))
     known = [action for action in read_actions(model, before) if not action.certain or action.returned <= op.returned]
     try:
         actions = beginning_with(model, value) + known

@@ -1,4 +1,4 @@
-"""The checker: is every object of a history linearizable, according to the given model?"""
+"""The linearizability checker for objects with a sequential model."""
 
 from __future__ import annotations
 
@@ -21,7 +21,11 @@ from raftstorm.checkers.verdict import Anomaly, Verdict
 
 @dataclass(frozen=True)
 class ObjectResult:
-    """The answer on one object (checkers/per_key.py, KeyAnswer)."""
+    """The verdict for one object.
+
+    A drain may occur in `witness` several times: once per dequeue, with the last occurrence standing for all remaining
+    ones.
+    """
 
     verdict: Verdict
     algorithm: str
@@ -33,17 +37,18 @@ class ObjectResult:
 
 @dataclass(frozen=True)
 class ObjectLinearizability:
-    """Judges every operation of the recording, each key as a separate object.
+    """Checks each key of the recording as a separate object.
 
-    `model`: one of checkers.models.MODELS by its name, or any other Model. `initial`: what an object holds at first.
-    Keys are distributed by `budget.map`; what it is given can be pickled if `budget.seconds_left` and the model can."""
+    `model` is a Model or a name in checkers.models.MODELS, and `initial` is each object's initial value. Keys are
+    distributed with `budget.map`; the tasks can be pickled if `budget.seconds_left` and the model can.
+    """
 
     model: str | Model
     initial: Any = None
     name: str = "linearizable"
 
     def check(self, recording: Recording, budget: Budget) -> Certified:
-        """Raises NotOfModel for operations that the model lacks, ValueError for an invalid initial value."""
+        """Checks every key. Raises NotOfModel for unsupported operations and ValueError for a bad initial value."""
         keys = by_key(recording.history.operations)
         items = [tuple(operations) for operations in keys.values()]
         check_one = partial(_check_key, self.model, self.initial, budget.seconds_left)
@@ -73,7 +78,7 @@ def check_object(
 def _check_key(
     model: str | Model, initial: Any, seconds_left: Callable[[], float], operations: Sequence[Operation]
 ) -> ObjectResult | None:
-    """None: out of time."""
+    """Checks one key, or returns None on timeout."""
     try:
         return check_object(model, operations, initial, Budget(seconds_left=seconds_left))
     except OutOfTime:

@@ -1,14 +1,12 @@
-"""Cutting off the beginning of a history, such that any explanation of the whole also explains the rest.
+"""Drops the start of a history without creating a violation.
 
-Operations that returned before the cut are removed, and those that were open then become uncertain. The content at the
-cut need not be known:
+Operations that returned before the cut are removed, and those open at the cut become indeterminate. The state at the
+cut is over-approximated:
 
-- Locks, counters and sets may be in any state (Model.anything).
-- Queues and stacks may hold, in any order, whatever had been added and had not certainly been taken out. For each
-  taking of an element that had returned, one addition of that element is removed with it; the others become uncertain.
-  Consider an order that explains the whole, and the moment of the cut in it. The content at that moment can be added by
-  such additions, all of which had been sent; those that happen later still do; and there are enough of them, for each
-  taking that had returned took out one that is neither inside nor still to come.
+- A lock, counter or set may be in any state (Model.anything).
+- For a queue or stack, each completed removal cancels one addition of its element, and the other additions become
+  indeterminate. These suffice to rebuild the contents at the cut in any order, and to supply the additions that take
+  effect later.
 """
 
 from __future__ import annotations
@@ -26,8 +24,7 @@ from raftstorm.checkers.models.model import Value
 from raftstorm.checkers.models.sets import Set
 
 FEW: Final = 6
-"""If no more than this many operations of a queue, stack or set are involved, the description is clearest with
-everything before them."""
+"""A container or set counterexample with at most this many operations is clearer without a cut."""
 
 
 def can_be_cut(model: Model, blamed: Sequence[Action]) -> bool:
@@ -36,39 +33,39 @@ def can_be_cut(model: Model, blamed: Sequence[Action]) -> bool:
 
 
 def beginnings(model: Model, actions: Sequence[Action]) -> Sequence[State] | None:
-    """The possible states of the object at the cut: empty for a new object, None if there are too many."""
+    """Returns the possible states of the object at the cut: empty for a new object, None if there are too many."""
     return () if isinstance(model, Container) else model.anything(actions) or None
 
 
 def weakened(model: Model, action: Action) -> Action | None:
-    """What remains of an action that is no longer certain: None if nothing."""
+    """Makes an action indeterminate, or returns None if it only observes."""
     if action.invoked < 0 or not action.certain:
         return action
     return None if model.observes(action.call) else _uncertain(action)
 
 
 def after(model: Model, everything: Sequence[Action], cut: int) -> list[Action]:
-    """What remains when everything before event `cut` is cut off."""
+    """Returns the suffix that starts at event `cut`."""
     if isinstance(model, Container):
-        everything = _without_what_came_out(everything, cut)
+        everything = _cancel_removed(everything, cut)
     else:
         everything = [action for action in everything if action.returned > cut and action.invoked >= 0]
     found = (action if action.invoked >= cut else weakened(model, action) for action in everything)
     return [action for action in found if action is not None]
 
 
-def _without_what_came_out(everything: Sequence[Action], cut: int) -> list[Action]:
-    gone: Counter[Value] = Counter()
+def _cancel_removed(everything: Sequence[Action], cut: int) -> list[Action]:
+    removed: Counter[Value] = Counter()
     for action in everything:
         if action.returned <= cut and action.call.f not in ADDS:
-            gone.update(mentioned(action.call))
+            removed.update(mentioned(action.call))
     found = []
     for action in everything:
         if action.call.f not in ADDS or action.invoked >= cut:
             if action.returned > cut:
                 found.append(action)
-        elif gone[action.call.input] > 0:
-            gone[action.call.input] -= 1
+        elif removed[action.call.input] > 0:
+            removed[action.call.input] -= 1
         else:
             found.append(_uncertain(action))
     return found

@@ -1,4 +1,4 @@
-"""Which algorithm decides, and its result."""
+"""Chooses the fastest exact algorithm that applies to an object's history, and runs it."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from raftstorm.checkers.objects.search import search
 
 SEARCH: Final = "just-in-time search (Wing and Gong, Lowe)"
 PARTS_BETWEEN_LOOKS: Final = 256
-"""Between checks of the time budget."""
+"""The number of independent parts between checks of the time limit."""
 
 
 class Fast(NamedTuple):
-    """A log-linear algorithm; `decide` raises OutOfReach where its guarantee ends."""
+    """A log-linear algorithm. `decide` raises OutOfReach if it does not apply."""
 
     name: str
     decide: Callable[[Sequence[Action]], Outcome]
@@ -31,15 +31,14 @@ class Fast(NamedTuple):
 
 FAST: Final[Mapping[str, Fast]] = {
     "fifo-queue": Fast(fifo.NAME, fifo.decide, "no element was enqueued twice"),
-    "unordered-queue": Fast(bag.NAME, bag.decide, "nobody found it empty, or no element was enqueued twice"),
+    "unordered-queue": Fast(bag.NAME, bag.decide, "it was never found empty, or no element was enqueued twice"),
     "stack": Fast(lifo.NAME, lifo.decide, "no element was pushed twice"),
     "set": Fast(membership.NAME, membership.decide, "no element was added twice"),
 }
 
 
 class Thorough(NamedTuple):
-    """Decides where the log-linear algorithm ends: fast unless many operations are open, even with repeated elements.
-    It may raise OutOfReach too."""
+    """A specialized search that handles repeated elements. It may also raise OutOfReach."""
 
     name: str
     decide: Callable[[Sequence[Action], Budget], Outcome]
@@ -56,19 +55,17 @@ class Decision:
     outcome: Outcome
     algorithm: str
     why: str
-    """Why this algorithm decided."""
+    """The reason for choosing this algorithm."""
 
 
 def decide(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequence[State] = ()) -> Decision:
-    """Exact. `starts`: the states in which the object may begin, if it is not new; then the search decides.
-
-    Raises OutOfTime when the budget is used up."""
+    """Decides linearizability, from any of the states in `starts` if given. Raises OutOfTime."""
     relevant = model.relevant(actions)
     if type(model) is Counter:
         with suppress(OutOfReach):
-            return Decision(sums.decide(relevant, begins_new=not starts), sums.NAME, "two reads say enough")
+            return Decision(sums.decide(relevant, begins_new=not starts), sums.NAME, "two reads are conclusive")
     if starts:
-        return Decision(search(model, relevant, budget, starts), SEARCH, "the beginning was left out")
+        return Decision(search(model, relevant, budget, starts), SEARCH, "the start of the history was dropped")
     decisions = []
     for at, part in enumerate(model.parts(relevant)):
         if at % PARTS_BETWEEN_LOOKS == 0:
@@ -83,20 +80,20 @@ def decide(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequ
 def _decide_part(model: Model, part: Sequence[Action], budget: Budget) -> Decision:
     fast = FAST.get(model.name)
     if fast is None or type(model) is not type(MODELS[model.name]):
-        return Decision(search(model, part, budget), SEARCH, f"it decides every {model.name}")
+        return Decision(search(model, part, budget), SEARCH, f"the general method for a {model.name}")
     if model.name in THOROUGH and (order := greedy.attempt(part, last_out=model.name == "stack")) is not None:
         return Decision(order, greedy.NAME, f"no more than {greedy.SHORT} operations")
     try:
         return Decision(fast.decide(part), fast.name, fast.why)
     except OutOfReach as why:
-        return _decide_thoroughly(model, part, budget, str(why))
+        return _decide_by_search(model, part, budget, str(why))
 
 
-def _decide_thoroughly(model: Model, part: Sequence[Action], budget: Budget, why: str) -> Decision:
-    thorough = THOROUGH.get(model.name)
-    if thorough is not None:
+def _decide_by_search(model: Model, part: Sequence[Action], budget: Budget, why: str) -> Decision:
+    specialized = THOROUGH.get(model.name)
+    if specialized is not None:
         try:
-            return Decision(thorough.decide(part, budget), thorough.name, why)
+            return Decision(specialized.decide(part, budget), specialized.name, why)
         except OutOfReach as more:
             why = str(more)
     return Decision((search_queue if isinstance(model, Container) else search)(model, part, budget), SEARCH, why)

@@ -1,41 +1,42 @@
-"""First in first out, every element different: exact in O(n log n), with unknown operations and empty queues.
+"""Decides linearizability of FIFO queues with distinct elements in O(n log n).
 
-What is known of it: Henzinger, Sezgin and Vafeiadis ("Aspect-Oriented Linearizability Proofs", CONCUR 2013) list what
-can be wrong with a queue; Lee and Mathur (arXiv 2410.04581) and Abdulla et al. (arXiv 2509.17795) check it in
-O(n log n), for histories without unknown dequeues. This is why the algorithm here is right, also with those. The words
-are those of lives.py.
+Henzinger, Sezgin and Vafeiadis ("Aspect-Oriented Linearizability Proofs", CONCUR 2013) classify the
+violations of a queue; Lee and Mathur (arXiv 2410.04581) and Abdulla et al. (arXiv 2509.17795) check it in
+O(n log n), for histories without indeterminate dequeues. The proof below covers those too. It uses the terms of
+lives.py.
 
 1. Order. Without empty dequeues, a linearization is an order of the elements in which a comes before b wherever
    a.added_by <= b.added_from (then a was added before b: a -> b) or a.taken_by <= b.taken_from (then a was taken before
-   b: a => b). For given such an order, let each element be added at the latest `added_from` of itself and those before
+   b: a => b). Given such an order, let each element be added at the latest `added_from` of itself and those before
    it, and taken at the latest of that and of the `taken_from` of itself and those before it. Adding is then before
    `added_by`: it is at some b.added_from, b not after a, and a.added_by <= b.added_from would put a before b. Taking is
    before `taken_by`, likewise: at some b.taken_from (which is at least b.added_from) with b not after a.
 
 2. Such an order exists if no two elements have a -> b and b => a. Each of -> and => is an interval order (p -> q and
-   r -> s give p -> s or r -> q). Take a shortest circle of both kinds with more than two elements. Two neighbouring
+   r -> s give p -> s or r -> q). Take a shortest cycle of both kinds with more than two elements. Two neighbouring
    steps of one kind make one, so kinds alternate: a -> b => c -> d => ... From a -> b and c -> d follows a -> d, which
-   is shorter (or, with d => a, a circle of two), or c -> b, which with b => c is a circle of two.
+   is shorter (or, with d => a, a cycle of two), or c -> b, which with b => c is a cycle of two.
    All pairs are looked at in one pass: for each b by `added_from`, the largest `taken_from` of the elements a with
-   a.added_by <= b.added_from is compared with b.taken_by. If there is none, this is an order: let an element's due be
-   the smallest `taken_by` of itself and of all b with a -> b, and sort by due, then by `added_by`. If a -> b, then what
-   b is before, a is before: its due is not later, and its `added_by` is earlier. If a => b, then a's due is at most
-   b.taken_from, and b's is later: its own `taken_by` is, and so is that of each c with b -> c, or c => b.
+   a.added_by <= b.added_from is compared with b.taken_by. If there is none, this is an order: let an element's deadline
+   be the smallest `taken_by` of itself and of all b with a -> b, and sort by deadline, then by `added_by`. If a -> b,
+   then a precedes all that b precedes: its deadline is not later, and its `added_by` is earlier. If a => b, then a's
+   deadline is at most b.taken_from, and b's is later: its own `taken_by` is, and so is that of each c with b -> c, or c
+   => b.
 
-3. Empty dequeues. Let each have a moment p that is not covered (moments.py). Then element a has a place for each p:
-   after it if a.taken_from > p (a.added_by > p then, for p is not covered), else before it. Let an element's place be
-   the number of moments p < a.taken_from. If a => b then a.taken_from < a.taken_by <= b.taken_from: b's place is not
+3. Empty dequeues. Let each have a moment p that is not covered (moments.py). Then element a is on one side of each p:
+   after it if a.taken_from > p (a.added_by > p then, for p is not covered), else before it. Let an element's epoch be
+   the number of moments p < a.taken_from. If a => b then a.taken_from < a.taken_by <= b.taken_from: b's epoch is not
    before a's. If a -> b and p < a.taken_from then p < a.added_by <= b.added_from <= b.taken_from: the same. So elements
-   can be ordered by place first; within a place as in 2. Adding and taking, as in 1, but not before the last p before
-   the place: for an a after p both p < a.added_by and p < a.taken_by; and those before p need no moment later than p,
+   can be ordered by epoch first; within an epoch as in 2. Adding and taking, as in 1, but not before the last p before
+   the epoch: for an a after p both p < a.added_by and p < a.taken_by; and those before p need no moment later than p,
    for their `added_from` and `taken_from` are not later. So the queue is empty at every p.
 
 4. Lost elements. If a -> b for an element b that is known to be taken, a has to be gone before b is: it is due by b's
    `taken_by`; if it is due through an element that is itself due, it is through that one's b. Others stay to the end.
-   moments.py says whether unknown dequeues suffice, and at which moments the queue can be empty. Elements get unknown
-   dequeues in the order in which they are due, and then have lives like the others, taken before they are due. The only
-   thing that an unknown dequeue's interval asks for is its beginning; so if 2 finds a circle now, it is one with an
-   element that took too late for what it is due for, or one of elements that are known to be taken.
+   moments.py says whether indeterminate dequeues suffice, and at which moments the queue can be empty. Elements get
+   unknown dequeues in the order in which they are due, and then have lifetimes like the others, taken before they are
+   due. The only thing that an indeterminate dequeue's interval asks for is its beginning; so if 2 finds a cycle now, it
+   is one with an element removed after its deadline, or one of elements that are known to be taken.
 """
 
 from __future__ import annotations
@@ -54,29 +55,29 @@ NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeia
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Raises OutOfReach."""
+    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
     lives = Lives(actions, ordered_drains=True)
-    return lives.wrong or _lost(lives) or _circle(lives) or Linearizable(_witness(lives))
+    return lives.wrong or _assign_lost(lives) or _find_inversion(lives) or Linearizable(_witness(lives))
 
 
-def _lost(lives: Lives) -> Contradiction | None:
-    """Steps 3 and 4: moments for empty dequeues, unknown dequeues for lost elements."""
+def _assign_lost(lives: Lives) -> Contradiction | None:
+    """Steps 3 and 4: schedules the empty dequeues, and assigns indeterminate dequeues to lost elements."""
     open_ended = [life for life in lives if life.taken_by == NEVER]
     if not open_ended and not lives.empties:
         return None
-    due = _dues(lives, open_ended)
-    dues = Dues(lives, due)
-    if not dues.can_be_met():
+    due = _deadlines(lives, open_ended)
+    deadlines = Dues(lives, due)
+    if not deadlines.can_be_met():
         blamed = [life for life in open_ended if life.lost and life.element in due]
         return Contradiction(once(each for life in blamed for each in (life.add, *due[life.element][1])))
-    if not choose(lives, dues.moments(lives)):
+    if not choose(lives, deadlines.moments(lives)):
         return never_empty(lives)
     hasten(lives, due)
     return None
 
 
-def _dues(lives: Lives, open_ended: Iterable[Life]) -> dict[object, Due]:
-    """Of elements without an end, by the first one that was added after them and taken."""
+def _deadlines(lives: Lives, open_ended: Iterable[Life]) -> dict[object, Due]:
+    """Gives each open-ended element the earliest removal deadline of any element added after it."""
     closed = sorted((life for life in lives if life.taken_by < NEVER), key=lambda life: life.added_from)
     first: list[Life | None] = [None]
     for life in reversed(closed):
@@ -90,8 +91,8 @@ def _dues(lives: Lives, open_ended: Iterable[Life]) -> dict[object, Due]:
     return found
 
 
-def _circle(lives: Lives) -> Contradiction | None:
-    """Step 2: an element that was certainly added before another, and certainly taken after it."""
+def _find_inversion(lives: Lives) -> Contradiction | None:
+    """Step 2: finds an element that was added before another but removed after it."""
     by_added = sorted(lives, key=lambda life: life.added_by)
     at, latest = 0, None
     for life in sorted(lives, key=lambda life: life.added_from):
@@ -106,27 +107,27 @@ def _circle(lives: Lives) -> Contradiction | None:
 
 
 def _witness(lives: Lives) -> list[Action]:
-    """Step 1, after 3: everything with its moment, in order."""
+    """Builds the linearization, following steps 1 and 3."""
     empties = sorted(lives.empties, key=lambda empty: empty.moment)
-    places = [empty.moment for empty in empties]
-    by_place: dict[int, list[Life]] = {}
+    boundaries = [empty.moment for empty in empties]
+    by_epoch: dict[int, list[Life]] = {}
     for life in lives:
-        by_place.setdefault(bisect_left(places, life.taken_from), []).append(life)
-    found = [(empty.moment, place, 2, empty.action) for place, empty in enumerate(empties)]
-    for place, members in by_place.items():
-        added = taken = places[place - 1] if place else -NEVER
+        by_epoch.setdefault(bisect_left(boundaries, life.taken_from), []).append(life)
+    found = [(empty.moment, epoch, 2, empty.action) for epoch, empty in enumerate(empties)]
+    for epoch, members in by_epoch.items():
+        added = taken = boundaries[epoch - 1] if epoch else -NEVER
         for life in _in_order(members):
             added = max(added, life.added_from)
-            found.append((added, place, 0, life.add))
+            found.append((added, epoch, 0, life.add))
             if life.take is not None:
                 taken = max(taken, added, life.taken_from)
-                found.append((taken, place, 1, life.take))
+                found.append((taken, epoch, 1, life.take))
     found.sort(key=lambda each: each[:3])
     return [each[3] for each in found]
 
 
 def _in_order(members: Sequence[Life]) -> list[Life]:
-    """An order that respects both -> and =>: the last part of step 2."""
+    """Returns an order that respects both -> and =>: the last part of step 2."""
     by_added = sorted(members, key=lambda life: life.added_from)
     starts = [life.added_from for life in by_added]
     first = [NEVER, *accumulate((life.taken_by for life in reversed(by_added)), min)]

@@ -1,12 +1,11 @@
-"""Short histories of queues and stacks, in one attempt: builds an order without ever going back.
+"""Tries to linearize a short queue or stack history greedily, without backtracking.
 
-Operations happen when their answers come, and whatever must precede them happens just before. Every step is one that
-the object permits, so the result is a linearization. A failure proves nothing. Of additions that are open at the same
-time, a queue first gets those that have to be taken out first; below an addition to a stack go those that cannot wait
-until it is gone, the last to be taken out first. Of equal elements, an answer of a queue is about the oldest, and one
-of a stack about the latest that had been sent by then.
+Each operation takes effect at its return, just after whatever must precede it. Every step is legal, so success gives a
+linearization; failure proves nothing. A queue adds concurrent elements in the order of their removal. A stack first
+pushes the elements that must outlive the current one. Among equal elements, a queue removes the oldest and a stack the
+newest.
 
-Thousands of short histories are judged one by one, so it matters here what each operation costs.
+This runs on thousands of short histories, so the cost per operation matters.
 """
 
 from __future__ import annotations
@@ -23,15 +22,15 @@ from raftstorm.checkers.models.containers import ADDS, DRAIN, mentioned
 from raftstorm.checkers.objects.lives import NEVER
 from raftstorm.checkers.objects.outcome import Linearizable
 
-NAME: Final = "one attempt without choices"
+NAME: Final = "greedy linearization"
 SHORT: Final = 200
-"""Operations. Longer histories nearly always involve a choice."""
+"""The maximum number of operations. Longer histories nearly always need backtracking."""
 INVOKED: Final = attrgetter("invoked")
 RETURNED: Final = attrgetter("returned")
 
 
 class _Stuck(Exception):
-    """Something else should have happened before."""
+    """Raised when the greedy order cannot be extended."""
 
 
 class _Greedy:
@@ -44,20 +43,20 @@ class _Greedy:
         takes = [action for action in self._returns if action.call.f not in ADDS]
         self._out = self._taken_out(adds, takes)
         """When the element of an addition is taken out, by the addition's invocation."""
-        self._inside: list[object] = []
+        self._contents: list[object] = []
         self._added_at: list[int] = []
-        """The additions of what a stack holds, by invocation."""
+        """The invocation index of the push of each element on the stack."""
         self._adds: dict[int, Action] = {}
-        """Open ones, by invocation."""
+        """The open additions, by invocation index."""
         self._takes: dict[object, dict[int, Action]] = {}
-        """Open ones, by what they take and by invocation; of None: those that find it empty."""
+        """The open removals, by element (None for an empty response) and invocation index."""
         self._drains: dict[int, Action] = {}
         self.order: list[Action] = []
 
     def _taken_out(self, adds: Sequence[Action], takes: Sequence[Action]) -> dict[int, int]:
         found: dict[int, int] = {}
         left: dict[object, list[int]] = {}
-        """Additions that nobody has taken yet."""
+        """The additions not yet matched with a removal."""
         for add in adds:
             found[add.invoked] = NEVER
             left.setdefault(add.call.input, []).append(add.invoked)
@@ -65,14 +64,14 @@ class _Greedy:
             end = take.returned
             moment = end * SHORT
             for element in mentioned(take.call):
-                if own := left.get(element):
-                    at = bisect_left(own, end) - 1 if self._last_out and len(own) > 1 else 0
-                    found[own.pop(at)] = moment
+                if candidates := left.get(element):
+                    at = bisect_left(candidates, end) - 1 if self._last_out and len(candidates) > 1 else 0
+                    found[candidates.pop(at)] = moment
                     moment += 1
-        return found if self._last_out else _hastened(adds, found)
+        return found if self._last_out else _tighten_deadlines(adds, found)
 
     def run(self) -> None:
-        """Raises _Stuck."""
+        """Builds `order`, or raises _Stuck."""
         adds, takes, drains, actions = self._adds, self._takes, self._drains, self._actions
         at = 0
         for action in self._returns:
@@ -98,33 +97,33 @@ class _Greedy:
         call = action.call
         if call.f == DRAIN:
             self._drains[action.invoked] = action
-        elif call.output is None and not self._inside:
+        elif call.output is None and not self._contents:
             self.order.append(action)
-        elif self._last_out and self._inside and self._inside[-1] == call.output:
+        elif self._last_out and self._contents and self._contents[-1] == call.output:
             self._take(action)
             self._take_at_once()
         else:
             self._takes.setdefault(call.output, {})[action.invoked] = action
 
     def _add_what_precedes(self, at: int) -> None:
-        """Of the open additions."""
+        """Applies the open additions that must precede the given one."""
         adds, out = self._adds, self._out
-        mine = out[at]
+        deadline = out[at]
         if self._last_out:
-            below = [one for one, add in adds.items() if mine < out[one] and add.returned * SHORT < mine]
+            below = [one for one, add in adds.items() if deadline < out[one] and add.returned * SHORT < deadline]
             for one in sorted(below, key=out.__getitem__, reverse=True):
                 if one in adds:
                     self._add_what_precedes(one)
                     self._add(one)
         else:
-            for one in sorted([one for one in adds if out[one] < mine], key=out.__getitem__):
+            for one in sorted([one for one in adds if out[one] < deadline], key=out.__getitem__):
                 self._add(one)
 
     def _add(self, at: int) -> None:
         action = self._adds.pop(at, None)
         if action is None:
-            return  # What was to precede it has brought it along.
-        self._inside.append(action.call.input)
+            return  # It was already applied as a predecessor.
+        self._contents.append(action.call.input)
         self.order.append(action)
         if self._last_out:
             self._added_at.append(at)
@@ -132,28 +131,28 @@ class _Greedy:
                 self._take_at_once()
 
     def _take_at_once(self) -> None:
-        """From a stack: before anything is put on top."""
-        inside, takes = self._inside, self._takes
-        while inside and (top := inside[-1]) in takes and takes[top]:
+        """Applies the open pops that match the top of the stack."""
+        contents, takes = self._contents, self._takes
+        while contents and (top := contents[-1]) in takes and takes[top]:
             self._take_out(top)
 
     def _taken(self, action: Action) -> None:
-        wanted, inside = action.call.output, self._inside
+        wanted, contents = action.call.output, self._contents
         if wanted is None:
-            while inside:
-                self._take_out(inside[self._top])
+            while contents:
+                self._take_out(contents[self._top])
         elif self._last_out:
             if not self._exchanged(action):
                 self._add(self._first_add(wanted))  # And it is taken at once.
         else:
-            while inside and inside[0] != wanted:
-                self._take_out(inside[0])
-            if not inside:
+            while contents and contents[0] != wanted:
+                self._take_out(contents[0])
+            if not contents:
                 self._add(self._first_add(wanted))
             self._take_out(wanted)
 
     def _exchanged(self, action: Action) -> bool:
-        """With a pop of an equal element that is done and could have waited."""
+        """Swaps the pop with an applied pop of an equal element that could have waited, if there is one."""
         wanted = action.call.output
         for at in range(len(self.order) - 1, -1, -1):
             other = self.order[at]
@@ -161,81 +160,85 @@ class _Greedy:
                 return False
             if other.call.output == wanted and other.returned > action.returned:
                 self.order[at] = action
-                own = self._takes[wanted]
-                del own[action.invoked]
-                own[other.invoked] = other
+                candidates = self._takes[wanted]
+                del candidates[action.invoked]
+                candidates[other.invoked] = other
                 return True
         return False
 
     def _drained(self, at: int) -> None:
-        """After others have taken what it did not."""
-        while self._inside and at in self._drains:
-            self._take_out(self._inside[0])
+        """Completes a drain, after other removals have taken the elements that it did not return."""
+        while self._contents and at in self._drains:
+            self._take_out(self._contents[0])
         if at in self._drains:
             raise _Stuck  # It could have happened before.
 
     def _drain_at_once(self) -> None:
-        """Drains that can take out everything."""
+        """Applies each open drain that matches the whole contents."""
         for drain in list(self._drains.values()):
-            wanted, inside = mentioned(drain.call), self._inside
-            if wanted[: len(inside)] != tuple(inside):
+            wanted, contents = mentioned(drain.call), self._contents
+            if wanted[: len(contents)] != tuple(contents):
                 continue
-            left = wanted[len(inside) :]
+            left = wanted[len(contents) :]
             if left and not Counter(left) <= Counter(add.call.input for add in self._adds.values()):
                 continue
             for element in left:
                 self._add(self._first_add(element))
-            inside.clear()
+            contents.clear()
             del self._drains[drain.invoked]
             self.order.append(drain)
-            self._look()
+            self._observe_empty()
 
     def _first_add(self, element: object) -> int:
-        """The next to return among those of this element."""
+        """Returns the open addition of this element that returns first."""
         found = [add for add in self._adds.values() if add.call.input == element]
         if not found:
             raise _Stuck
         return min(found, key=RETURNED).invoked
 
     def _take_out(self, element: object) -> None:
-        own = self._takes.get(element)
-        if not own:
+        candidates = self._takes.get(element)
+        if not candidates:
             raise _Stuck
-        self._take(own.pop(min(own, key=lambda at: own[at].returned)) if len(own) > 1 else own.popitem()[1])
+        self._take(
+            candidates.pop(min(candidates, key=lambda at: candidates[at].returned))
+            if len(candidates) > 1
+            else candidates.popitem()[1]
+        )
 
     def _take(self, action: Action) -> None:
         self.order.append(action)
-        self._inside.pop(self._top)
+        self._contents.pop(self._top)
         if self._last_out and self._out[at := self._added_at.pop()] != (end := action.returned * SHORT):
-            self._change_places(at, end)
-        if not self._inside:
-            self._look()
+            self._swap_removal_times(at, end)
+        if not self._contents:
+            self._observe_empty()
         if self._drains:
             self._drain_at_once()
 
-    def _change_places(self, at: int, end: int) -> None:
-        """This addition's element was taken by whoever was to take another's, which is therefore left for later."""
+    def _swap_removal_times(self, at: int, end: int) -> None:
+        """Swaps the planned removal times of two equal elements, after one was popped in place of the other."""
         out = self._out
         for other, moment in out.items():
             if moment == end:
                 out[other], out[at] = out[at], end
                 return
 
-    def _look(self) -> None:
-        """Operations that find it empty happen now."""
-        if looks := self._takes.pop(None, None):
-            self.order += looks.values()
+    def _observe_empty(self) -> None:
+        """Applies the open operations that found the container empty."""
+        if observers := self._takes.pop(None, None):
+            self.order += observers.values()
 
 
-def _hastened(adds: Sequence[Action], out: dict[int, int]) -> dict[int, int]:
-    """What was in a queue before something else was added is taken out before it."""
+def _tighten_deadlines(adds: Sequence[Action], out: dict[int, int]) -> dict[int, int]:
+    """Tightens removal times, so that an element leaves the queue before any element added after it."""
     begins = [*out]
     first = [NEVER, *accumulate(reversed(out.values()), min)]
     return {add.invoked: min(out[add.invoked], first[len(begins) - bisect_right(begins, add.returned)]) for add in adds}
 
 
 def attempt(actions: Sequence[Action], *, last_out: bool) -> Linearizable | None:
-    """None if this attempt fails. `last_out`: a stack."""
+    """Returns a linearization, or None if the attempt fails. `last_out` selects a stack."""
     if len(actions) > SHORT:
         return None
     greedy = _Greedy(actions, last_out=last_out)

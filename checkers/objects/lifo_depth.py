@@ -1,19 +1,15 @@
-"""Last in first out, elements may repeat: exact, depth first, in polynomial time for a given number of clients.
+"""Decides linearizability of stacks with repeated elements, in polynomial time for a fixed number of clients.
 
-Wing and Gong's search: one operation after another happens, until one has to happen that cannot. Which can is the same
-wherever the same operations are done and the same element is on top (lifo_places.py). So what happens on top of an
-element, until it is popped, does not depend on what lies below, and is found out once for all stacks on which the
-element was pushed when the same was done. Such a `Layer` remembers where it began, who pushed it (`below`), and where
-it was popped (`ways_out`); whoever pushes it again goes on there. This is how pushdown systems are searched (Reps,
-Horwitz and Sagiv, 1995). Without it, a wrong choice is noticed when something far below is popped, after everything on
-top of it has been tried in vain, again and again.
+This is Wing and Gong's search with summaries, as for pushdown systems (Reps, Horwitz and Sagiv, 1995). The possible
+moves depend only on the completed operations and the top element (lifo_places.py). So everything between a push and its
+pop is explored once, as a `Layer`, and reused for every stack below it. Without this, a wrong choice deep in the stack
+would repeat all the work above it.
 
-1. Depth first, a history that is right is mostly explained at the first attempt, however many others there are.
-2. An unknown pop waits until what lies below its element is popped, or somebody finds the stack empty: what was done in
-   between can as well be done on top of the element. So another pop follows it directly.
-3. Where the same was done, and fewer unknown operations were spent, at least as much is possible.
-4. An element is not pushed onto one that has to be popped before it can be.
-5. Of what lies below an element that stays for good nobody can tell anything: all such stacks are one layer.
+1. The search is depth-first, so a valid history usually succeeds on the first path.
+2. An indeterminate pop is delayed until directly before another pop.
+3. With the same certain operations done, a state that used fewer indeterminate ones dominates.
+4. An element is never pushed onto one that must be popped first.
+5. Nothing below an element that is never popped is observable, so all such stacks share one layer.
 """
 
 from __future__ import annotations
@@ -27,21 +23,20 @@ from raftstorm.checkers.objects.lifo_places import NOTHING, Place, Places
 from raftstorm.checkers.objects.lives import NEVER
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
 
-NAME: Final = "one operation after another, depth first"
+NAME: Final = "depth-first search with stack summaries"
 STEPS_BETWEEN_LOOKS: Final = 512
-"""Between checks of the time budget."""
+"""The number of steps between checks of the time limit."""
 FOR_GOOD: Final = -3
 """The element on top of a stack from which nothing more can be popped."""
 
 Path: TypeAlias = "tuple[Path, int, Path, int] | None"
-"""How a place was reached within a layer: the path before, then an operation; if that was a push, what happened on top
-of its element, and the pop (otherwise -1)."""
+"""A linked list within a layer: the previous path, an operation and, for a push, the path above it and its pop."""
 Seen: TypeAlias = dict[int, list[int]]
-"""By `Place.certain`: what was spent. Where the next operation has to be a pop: by ~certain."""
+"""The sets of indeterminate operations used, keyed by `Place.certain` (complemented if a pop must follow)."""
 
 
 class Layer:
-    """The stacks with this element on top that was pushed at one place."""
+    """All stacks whose top element was pushed after the same set of operations."""
 
     __slots__ = ("below", "element", "seen", "until", "ways_out")
 
@@ -50,9 +45,9 @@ class Layer:
         self.until = until
         """The latest time by which something in the stack must have been popped."""
         self.below: list[tuple[Layer, Path, int]] = []
-        """Which layer it was pushed on, how that had come there, and the push."""
+        """The entries into this layer: the layer below, the path within it, and the push."""
         self.ways_out: list[tuple[Place, Path, int, bool]] = []
-        """Where it was popped, how it came there, the pop, and whether another pop has to follow."""
+        """The exits: the resulting progress, the path, the pop, and whether another pop must follow."""
         self.seen = seen
 
 
@@ -66,11 +61,10 @@ class Situation(NamedTuple):
 
 class Depth:
     def __init__(self, actions: Sequence[Action], budget: Budget) -> None:
-        """Raises OutOfReach."""
         self._places = Places(actions)
         self._budget = budget
         self._layers: dict[tuple[Place, int, int], Layer] = {}
-        self._for_good: Seen = {}
+        self._permanent: Seen = {}
         self._todo: list[Situation] = []
 
     def decide(self) -> Outcome:
@@ -78,86 +72,86 @@ class Depth:
         todo.append(Situation(Layer(NOTHING, NEVER, {}), places.start(), None, False))
         steps, latest = 0, -NEVER
         while todo:
-            here = todo.pop()
-            if not _is_new(here):
+            state = todo.pop()
+            if not _is_new(state):
                 continue
             if steps % STEPS_BETWEEN_LOOKS == 0:
                 self._budget.spend()
             steps += 1
-            if not here.place.left:
-                return Linearizable(self._witness(here))
+            if not state.place.left:
+                return Linearizable(self._witness(state))
             before = len(todo)
-            self._go_on(here)
+            self._expand(state)
             if len(todo) == before:
-                latest = max(latest, here.place.end)
+                latest = max(latest, state.place.end)
         return Contradiction([action for action in places.actions if action.certain and action.returned <= latest])
 
-    def _go_on(self, here: Situation) -> None:
-        """Adds what can come next, the likeliest last."""
-        places, place, top = self._places, here.place, here.layer.element
+    def _expand(self, state: Situation) -> None:
+        """Pushes the successor states, with the most promising last."""
+        places, place, top = self._places, state.place, state.layer.element
         moves = places.moves(place, top)
         pop = place.pops.get(top, -1)
         if place.unseen >= 0 and top >= 0 and top not in places.kept and moves != (pop,):
-            self._pop(here, place.unseen, hurried=True)
-        if here.hurried:
+            self._pop(state, place.unseen, hurried=True)
+        if state.hurried:
             moves = () if pop < 0 else (pop,)
         for at in moves:
             if places.pushes[at]:
-                self._push(here, at)
+                self._push(state, at)
             elif top == NOTHING:
-                path = (here.path, at, None, -1)
-                self._todo.append(Situation(here.layer, places.after(place, at), path, False))
+                path = (state.path, at, None, -1)
+                self._todo.append(Situation(state.layer, places.after(place, at), path, False))
             else:
-                self._pop(here, at, hurried=False)
+                self._pop(state, at, hurried=False)
 
-    def _push(self, here: Situation, at: int) -> None:
-        places, below = self._places, here.layer
+    def _push(self, state: Situation, at: int) -> None:
+        places, below = self._places, state.layer
         element = places.element[at]
         if places.first[element] > below.until:
             return
-        there = places.after(here.place, at)
+        successor = places.after(state.place, at)
         if places.first[element] == NEVER:
-            layer = Layer(FOR_GOOD, NEVER, self._for_good)
+            layer = Layer(FOR_GOOD, NEVER, self._permanent)
         else:
             until = min(below.until, places.last[element])
-            known = self._layers.get((there, element, until))
+            known = self._layers.get((successor, element, until))
             if known is not None:
-                known.below.append((below, here.path, at))
+                known.below.append((below, state.path, at))
                 for place, path, pop, hurried in known.ways_out:
-                    self._todo.append(Situation(below, place, (here.path, at, path, pop), hurried))
+                    self._todo.append(Situation(below, place, (state.path, at, path, pop), hurried))
                 return
-            layer = self._layers[there, element, until] = Layer(element, until, {})
-        layer.below.append((below, here.path, at))
-        self._todo.append(Situation(layer, there, None, False))
+            layer = self._layers[successor, element, until] = Layer(element, until, {})
+        layer.below.append((below, state.path, at))
+        self._todo.append(Situation(layer, successor, None, False))
 
-    def _pop(self, here: Situation, at: int, *, hurried: bool) -> None:
-        there = self._places.after(here.place, at)
-        here.layer.ways_out.append((there, here.path, at, hurried))
-        for below, path, push in here.layer.below:
-            self._todo.append(Situation(below, there, (path, push, here.path, at), hurried))
+    def _pop(self, state: Situation, at: int, *, hurried: bool) -> None:
+        successor = self._places.after(state.place, at)
+        state.layer.ways_out.append((successor, state.path, at, hurried))
+        for below, path, push in state.layer.below:
+            self._todo.append(Situation(below, successor, (path, push, state.path, at), hurried))
 
-    def _witness(self, here: Situation) -> list[Action]:
+    def _witness(self, state: Situation) -> list[Action]:
         actions = self._places.actions
-        order = [*_backwards(here.layer, here.path)]
+        order = [*_backwards(state.layer, state.path)]
         order.reverse()
         done = set(order)
         rest = [at for at, action in enumerate(actions) if action.certain and at not in done]
         return [actions[at] for at in (*order, *rest)]
 
 
-def _is_new(here: Situation) -> bool:
-    """Whether nothing like it was seen that had spent no more; it is then remembered."""
-    seen, certain, spent = here.layer.seen, here.place.certain, here.place.spent
-    for known in (certain, ~certain) if here.hurried else (certain,):
+def _is_new(state: Situation) -> bool:
+    """Records the state and returns True, unless a dominating state was already visited."""
+    seen, certain, spent = state.layer.seen, state.place.certain, state.place.spent
+    for known in (certain, ~certain) if state.hurried else (certain,):
         for cheaper in seen.get(known, ()):
             if not cheaper & ~spent:
                 return False
-    seen.setdefault(~certain if here.hurried else certain, []).append(spent)
+    seen.setdefault(~certain if state.hurried else certain, []).append(spent)
     return True
 
 
 def _backwards(layer: Layer, path: Path) -> Iterator[int]:
-    """Everything that was done, last first."""
+    """Yields all linearized operations in reverse order."""
     while True:
         yield from _within(path)
         if not layer.below:
@@ -180,5 +174,6 @@ def _within(path: Path) -> Iterator[int]:
 
 
 def decide(actions: Sequence[Action], budget: Budget) -> Outcome:
-    """Raises OutOfReach, and OutOfTime when the budget is used up."""
+    """Decides linearizability, or raises OutOfReach if this algorithm does not apply. and OutOfTime when the budget is
+    used up."""
     return Depth(actions, budget).decide()

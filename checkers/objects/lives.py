@@ -1,28 +1,19 @@
-"""The lives of a container's elements: when each was put in, and when it was taken out, as far as is known.
+"""Computes bounds on when each distinct element of a queue or stack was added and removed.
 
-Queues and stacks whose elements are all different can be looked at element by element: an element lives from one
-moment between `added_from` and `added_by` to one between `taken_from` and `taken_by`. Moments are counted in event
-indexes; moment m is right after event m, so it is between an invocation i and a return r
-exactly if i <= m < r, and what is done by r is done before r. In between, at moments m with
-added_by <= m < taken_from, the element is certainly inside.
+An element is added between `added_from` and `added_by`, and removed between `taken_from` and `taken_by`. Moment m is
+just after event m, so it lies within an operation exactly if invoked <= m < returned. The element is certainly present
+while added_by <= m < taken_from. These normalizations preserve the verdict:
 
-What is settled here, for every algorithm, and why it changes nothing:
-
-- Elements that no certain operation mentions are left out (checkers/models/containers.py).
-- An addition was before the element's taking: `added_by` is at most `taken_by`, `taken_from` at least `added_from`.
-  So an unknown addition of an element that is known to have been taken has an end.
-- A weakened taking (shrink.py) may have happened at any later time or never: never is as good as after everything
-  else, so it happened and has no end. Of several, the first invoked can do what the others can.
-  Where an unknown taking may have taken the same element: OutOfReach.
-- Elements that nobody is known to have taken (`lost`) have no `taken_from`. An unknown taking may have taken them, or
-  they are there to the end.
+- Elements that no certain operation mentions are dropped.
+- An addition precedes its removal, so `added_by` <= `taken_by` and `taken_from` >= `added_from`.
+- A weakened removal (shrink.py) has no deadline, since never happening equals happening last. Of several, the first
+  invoked is used. If an indeterminate removal may have taken the same element, OutOfReach is raised.
+- An element without a known removal is `lost`: it stays, or an indeterminate removal took it.
 
 A drain is a loop of dequeues that ends by finding the queue empty. Each step gets the drain's whole interval, and their
 order is enforced by tightening bounds: the empty step begins no earlier than any of the removals, and in a FIFO queue
 all bounds are made monotonic along the drain. Any ordering that passes through a drain then follows from the bounds
 alone. An indeterminate drain is any number of indeterminate dequeues; a weakened one is a set of weakened dequeues.
-
-Where an element may have been added more than once, nobody knows which one was taken: OutOfReach.
 """
 
 from __future__ import annotations
@@ -54,7 +45,7 @@ class Life:
         self.rank = 0
         """The element's position in the drain that removed it."""
         self.because: Sequence[Action] = ()
-        """Why `taken_by` is what it is, where that is not what `take` says."""
+        """The other actions that tightened this element's bounds."""
 
     @property
     def lost(self) -> bool:
@@ -65,7 +56,7 @@ class Life:
         self.added_by = min(self.added_by, end)
 
     def stays(self) -> None:
-        """It was never taken."""
+        """Marks the element as never removed."""
         self.take, self.taken_from = None, NEVER
 
     def actions(self) -> list[Action]:
@@ -73,7 +64,7 @@ class Life:
 
 
 class Empty:
-    """Somebody found nothing inside, at a `moment` with begin <= moment < end, which has to be chosen."""
+    """An observation of an empty container, at a `moment` to be chosen in [begin, end)."""
 
     __slots__ = ("action", "begin", "end", "moment")
 
@@ -83,12 +74,12 @@ class Empty:
 
     @property
     def due(self) -> int:
-        """What has to be gone at the moment is due by then."""
+        """The deadline for removing the elements added before this observation."""
         return self.moment + 1
 
 
 class Lives:
-    """Raises OutOfReach. `wrong`: a contradiction that is seen at once."""
+    """The lifetimes of all elements. `wrong` is an immediate contradiction, if any. Raises OutOfReach for repeats."""
 
     def __init__(self, actions: Sequence[Action], *, ordered_drains: bool = False) -> None:
         actions = noticed(actions)
@@ -110,20 +101,21 @@ class Lives:
     def _add(self, actions: Sequence[Action]) -> None:
         adds = [action for action in actions if action.call.f in ADDS]
         if len({add.call.input for add in adds}) < len(adds):
-            self._refuse(adds, actions)
+            self._reject_repeats(adds, actions)
         self.by_element = {add.call.input: Life(add) for add in adds}
 
-    def _refuse(self, adds: Sequence[Action], actions: Sequence[Action]) -> None:
-        """Elements that may have been added more than once, unless something is wrong whichever was taken."""
+    def _reject_repeats(self, adds: Sequence[Action], actions: Sequence[Action]) -> None:
+        """Decides linearizability, or raises OutOfReach if this algorithm does not apply.for repeated elements, unless
+        there is a violation regardless of the pairing."""
         first: dict[object, Action] = {}
         twice = {add.call.input for add in adds if first.setdefault(add.call.input, add) is not add}
-        self.wrong = _from_nowhere(first, actions)
+        self.wrong = _find_unadded(first, actions)
         if self.wrong is None:
             shown = words.value(from_canonical(min(twice, key=repr)))
             raise OutOfReach(f"{shown} may have been added more than once")
 
     def _take(self, actions: Sequence[Action]) -> None:
-        self.wrong = self.wrong or _from_nowhere(
+        self.wrong = self.wrong or _find_unadded(
             {element: life.add for element, life in self.by_element.items()}, actions
         )
         for action in actions:
@@ -145,15 +137,15 @@ class Lives:
         if life is None:
             return
         if not action.certain and any(element not in (take.call.input or ()) for take in self.unknown_takes):  # type: ignore[operator]
-            raise OutOfReach("an unknown taking may have taken what another may have")
+            raise OutOfReach("two indeterminate removals may have taken the same element")
         if life.take is not None and life.take.certain and action.certain:
             self.wrong = Contradiction([life.take, action])
         elif life.take is None or action.certain:
             life.taken(action, begin, end)
 
 
-def _from_nowhere(first: Mapping[object, Action], actions: Sequence[Action]) -> Contradiction | None:
-    """Something was taken before its first addition began, or was never added."""
+def _find_unadded(first: Mapping[object, Action], actions: Sequence[Action]) -> Contradiction | None:
+    """Finds the removal of an element that had not been added."""
     for action in actions:
         if action.certain and action.call.f not in ADDS:
             for element in mentioned(action.call):

@@ -1,25 +1,18 @@
-"""Sets: exact, in O(n log n) and less, where each element is added at most once.
+"""Decides linearizability of sets in O(n log n), if each element is added at most once.
 
-1. One element alone (checkers/models/sets.py splits sets so, if nobody read all elements), added at most once and
-   removed at most once. There are five things that can have happened: nothing; only the add; only the remove; the add,
-   then the remove; the remove, then the add. An operation that is certain happens in all. Who saw the element (`there`)
-   did so between add and remove, who missed it (`missing`) before the add or after the remove. Moments are those of
-   lives.py: moment m lies in an interval if invoked <= m < returned.
-   - With the add alone, or last, its moment is at least its own invocation, those of the `missing`, and the remove's;
-     the least such moment has to be before its own return and those of the `there`.
-   - With the remove last, the add's moment is before the first return of the `there`, the remove's not before their
-     last invocation. The later the add and the earlier the remove, the better for the `missing`. If they can meet in
-     one moment, they do, and every `missing` has moments before or after. Otherwise the latest add and the earliest
-     remove are right if any are.
+1. One element, added and removed at most once. There are five cases: neither happens, one does, or both do in either
+   order. Lookups that found the element (`present`) lie between the add and the remove, and the `missing` ones outside.
 
-2. All elements, where some read all, none was removed, and nobody looked at single ones (`snapshots`). A set that only
-   grows is read in order of size, each read a subset of the next; an element that is first seen in the n-th different
-   read was added after the one before that and before it, and what was never seen after all reads. That is a sequence
-   of groups, in which no action may return before one of an earlier group was invoked. Actions of one group can stand
-   in the order of their invocations.
+If the add is last, it takes effect at the latest invocation among itself, the remove and the `missing` lookups. That
+must precede its own return and those of the `present` lookups. If the remove is last, the add is as late and the remove
+as early as the `present` lookups allow, which is best for the `missing` ones.
 
-3. All elements, where some read all beside removes or looks at single ones: a read is also a look at each element. If
-   one element alone is a contradiction by 1, so is the whole, and few actions tell it. If none is, that proves nothing.
+2. Full reads of a grow-only set. Sorted by size, each read must be a subset of the next, and each add lies just before
+   the first read that contains it. This gives a sequence of groups, which is valid if no action returns before one in
+   an earlier group is invoked.
+
+3. Full reads mixed with removes or lookups. A read counts as a lookup of every element. A violation for one element
+   under case 1 is a violation of the whole, but finding none proves nothing.
 """
 
 from __future__ import annotations
@@ -38,16 +31,16 @@ NAME: Final = "elements one by one, or reads by size; log-linear"
 
 
 MOST_LOOKS: Final = 1 << 18
-"""Of all reads at all elements, each for itself (3.)."""
+"""The maximum number of (read, element) pairs examined in case 3."""
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Raises OutOfReach."""
+    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
     if any(action.call.f == "read" for action in actions):
         twice = next((action for action in actions if shown_twice(action.call) is not None), None)
         return Contradiction([twice]) if twice is not None else _snapshots(actions)
     if len({action.call.input for action in actions}) > 1:
-        raise OutOfReach("the elements were not looked at one by one")
+        raise OutOfReach("the history was not split by element")
     return _one_element(actions)
 
 
@@ -61,17 +54,17 @@ def _once_at_most(actions: Sequence[Action], f: str) -> Action | None:
 
 def _one_element(actions: Sequence[Action]) -> Outcome:
     add, remove = _once_at_most(actions, "add"), _once_at_most(actions, "remove")
-    there = [action for action in actions if action.call.f == "contains" and action.call.output]
+    present = [action for action in actions if action.call.f == "contains" and action.call.output]
     missing = [action for action in actions if action.call.f == "contains" and not action.call.output]
-    tries: list[list[tuple[int, int, Action]] | None] = []
+    candidates: list[list[tuple[int, int, Action]] | None] = []
     if add is None or not add.certain:
-        tries.append(_never_there(remove, there, missing))
+        candidates.append(_never_present(remove, present, missing))
     if add is not None:
         if remove is None or not remove.certain:
-            tries.append(_add_last(add, None, there, missing))
+            candidates.append(_add_last(add, None, present, missing))
         if remove is not None:
-            tries += _add_last(add, remove, there, missing), _remove_last(add, remove, there, missing)
-    for timed in tries:
+            candidates += _add_last(add, remove, present, missing), _remove_last(add, remove, present, missing)
+    for timed in candidates:
         if timed is not None:
             timed.sort(key=lambda each: each[:2])
             return Linearizable([action for _, _, action in timed])
@@ -79,33 +72,33 @@ def _one_element(actions: Sequence[Action]) -> Outcome:
 
 
 Timed = list[tuple[int, int, Action]]
-"""Actions with their moments, and the order of those at one moment."""
+"""Actions, each with its moment and a tie-breaking rank."""
 
 
-def _never_there(remove: Action | None, there: Sequence[Action], missing: Sequence[Action]) -> Timed | None:
-    if there:
+def _never_present(remove: Action | None, present: Sequence[Action], missing: Sequence[Action]) -> Timed | None:
+    if present:
         return None
     alone = [remove] if remove is not None and remove.certain else []
     return [(action.invoked, 0, action) for action in [*missing, *alone]]
 
 
-def _add_last(add: Action, remove: Action | None, there: Sequence[Action], missing: Sequence[Action]) -> Timed | None:
+def _add_last(add: Action, remove: Action | None, present: Sequence[Action], missing: Sequence[Action]) -> Timed | None:
     before = [*missing, *([remove] if remove is not None else [])]
     moment = max(action.invoked for action in [add, *before])
-    if moment >= min(action.returned for action in [add, *there]):
+    if moment >= min(action.returned for action in [add, *present]):
         return None
     if remove is not None and remove.returned <= remove.invoked:
         return None
     return [
         *((action.invoked, 0, action) for action in before),
         (moment, 1, add),
-        *((max(action.invoked, moment), 2, action) for action in there),
+        *((max(action.invoked, moment), 2, action) for action in present),
     ]
 
 
-def _remove_last(add: Action, remove: Action, there: Sequence[Action], missing: Sequence[Action]) -> Timed | None:
-    added = min(action.returned for action in [add, *there]) - 1
-    removed = max(action.invoked for action in [remove, *there])
+def _remove_last(add: Action, remove: Action, present: Sequence[Action], missing: Sequence[Action]) -> Timed | None:
+    added = min(action.returned for action in [add, *present]) - 1
+    removed = max(action.invoked for action in [remove, *present])
     if added < add.invoked or removed >= remove.returned or add.invoked >= remove.returned:
         return None
     if removed < added:
@@ -116,7 +109,7 @@ def _remove_last(add: Action, remove: Action, there: Sequence[Action], missing: 
     return [
         *((action.invoked, 0, action) for action in missing if action.invoked <= added),
         (added, 1, add),
-        *((max(action.invoked, added), 2, action) for action in there),
+        *((max(action.invoked, added), 2, action) for action in present),
         (removed, 3, remove),
         *((max(action.invoked, removed), 4, action) for action in late),
     ]
@@ -124,10 +117,10 @@ def _remove_last(add: Action, remove: Action, there: Sequence[Action], missing: 
 
 def _snapshots(actions: Sequence[Action]) -> Outcome:
     if any(action.call.f in ("remove", "contains") for action in actions):
-        wrong = _wrong_alone(actions)
-        if wrong is not None:
-            return wrong
-        raise OutOfReach("reads of all elements beside removes or looks at single ones")
+        violation = _single_element_violation(actions)
+        if violation is not None:
+            return violation
+        raise OutOfReach("full reads are mixed with removes or lookups")
     adds: dict[object, Action] = {}
     for action in actions:
         if action.call.f == "add" and adds.setdefault(action.call.input, action) is not action:
@@ -142,48 +135,48 @@ def _snapshots(actions: Sequence[Action]) -> Outcome:
     return _in_groups(_groups(adds, reads))
 
 
-def _wrong_alone(actions: Sequence[Action]) -> Contradiction | None:
-    """Of the first element that is a contradiction by itself."""
+def _single_element_violation(actions: Sequence[Action]) -> Contradiction | None:
+    """Finds a violation that involves only one element."""
     reads = [action for action in actions if action.call.f == "read"]
     changes: dict[object, list[Action]] = {element: [] for read in reads for element in _elements(read)}
-    looks: dict[object, list[Action]] = {}
+    lookups: dict[object, list[Action]] = {}
     for action in actions:
         if action.call.f != "read":
-            (looks if action.call.f == "contains" else changes).setdefault(action.call.input, []).append(action)
+            (lookups if action.call.f == "contains" else changes).setdefault(action.call.input, []).append(action)
     if len(changes) * len(reads) > MOST_LOOKS:
         return None
-    for element, own in changes.items():
-        seen = [*looks.get(element, ()), *(_look(read, element) for read in reads)]
-        if _is_wrong([*own, *seen]):
-            blamed = {action.invoked for action in [*own, *_needed(own, seen)]}
+    for element, updates in changes.items():
+        seen = [*lookups.get(element, ()), *(_as_lookup(read, element) for read in reads)]
+        if _is_invalid([*updates, *seen]):
+            blamed = {action.invoked for action in [*updates, *_minimal_lookups(updates, seen)]}
             return Contradiction([action for action in actions if action.invoked in blamed])
     return None
 
 
-def _look(read: Action, element: object) -> Action:
+def _as_lookup(read: Action, element: object) -> Action:
     call = Call("contains", element, element in _elements(read))
     return Action(call, read.certain, read.invoked, read.returned)
 
 
-def _is_wrong(of_one_element: Sequence[Action]) -> bool:
+def _is_invalid(of_one_element: Sequence[Action]) -> bool:
     try:
         return isinstance(_one_element(of_one_element), Contradiction)
     except OutOfReach:
         return False
 
 
-def _needed(own: Sequence[Action], looks: list[Action]) -> Sequence[Action]:
-    """Some looks that are still wrong beside what was done to the element, and of which each is needed."""
-    size = len(looks)
+def _minimal_lookups(updates: Sequence[Action], lookups: list[Action]) -> Sequence[Action]:
+    """Returns a minimal subset of the lookups that is still invalid with the element's updates."""
+    size = len(lookups)
     while size > 1:
         size, at = (size + 1) // 2, 0
-        while at < len(looks):
-            fewer = looks[:at] + looks[at + size :]
-            if _is_wrong([*own, *fewer]):
-                looks = fewer
+        while at < len(lookups):
+            fewer = lookups[:at] + lookups[at + size :]
+            if _is_invalid([*updates, *fewer]):
+                lookups = fewer
             else:
                 at += size
-    return looks
+    return lookups
 
 
 def _elements(read: Action) -> frozenset[object]:
@@ -191,7 +184,7 @@ def _elements(read: Action) -> frozenset[object]:
 
 
 def _groups(adds: dict[object, Action], reads: Iterable[Action]) -> list[list[Action]]:
-    """Adds and reads in turn: what was added before a read and not before the one before it, then that read, ..."""
+    """Returns alternating groups of adds and of the reads that first contain them."""
     left = dict(adds)
     groups: list[list[Action]] = [[]]
     for read in reads:
@@ -217,7 +210,7 @@ def _in_groups(groups: Sequence[Sequence[Action]]) -> Outcome:
 
 
 def _between(reads: Iterable[Action], later: Action, earlier: Action) -> list[Action]:
-    """Of two adds, a read that saw the one and not the other."""
+    """Returns a read that orders two adds by containing only the earlier one."""
     if later.call.f == earlier.call.f == "add":
         return [next(r for r in reads if earlier.call.input in _elements(r) and later.call.input not in _elements(r))]
     return []

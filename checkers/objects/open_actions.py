@@ -1,4 +1,4 @@
-"""The actions that are open at one moment of the general search (search.py), and sets of them as bits."""
+"""Tracks the open actions of the general search, and assigns each a bit for use in bit sets."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ class Open:
 
     def __init__(self, model: Model) -> None:
         self.slot: dict[int, int] = {}
-        """`invoked` of an action -> its slot, as a bit."""
+        """The bit of each open action, by invocation index."""
         self.twins: dict[Call, list[Action]] = {}
-        """Actions that change something, identical ones together, the first to return first."""
+        """The state-changing actions, grouped by call and sorted by return."""
         self.observers: dict[int, Action] = {}
-        """Slot -> certain action that changes nothing."""
+        """The read-only actions, by bit."""
         self.all_observers = 0
         self._model = model
         self._unused: list[int] = []
@@ -54,7 +54,7 @@ class Open:
         return None
 
     def waiting(self, done: int) -> Iterator[tuple[int, Action]]:
-        """Observers that have not been done, with their slots."""
+        """Yields observers that have not been done, with their slots."""
         for bit, action in self.observers.items():
             if not done & bit:
                 yield bit, action

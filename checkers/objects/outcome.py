@@ -11,16 +11,14 @@ from raftstorm.checkers.models import Action
 
 @dataclass(frozen=True)
 class Linearizable:
-    """`witness`: actions in an order that explains everything: all certain ones, and of the uncertain ones those
-    that happened."""
+    """A successful result. `witness` orders all certain actions and the indeterminate ones that took effect."""
 
     witness: Sequence[Action]
 
 
 @dataclass(frozen=True)
 class Contradiction:
-    """`actions` contradict each other, even if all others are weakened (shrink.py): where shrinking starts. `also`:
-    operations that the description may mention too."""
+    """Actions that are not linearizable even if all others are weakened. `also` lists related operations."""
 
     actions: Sequence[Action]
     also: Sequence[Action] = field(default_factory=tuple)
@@ -30,11 +28,11 @@ Outcome: TypeAlias = Linearizable | Contradiction
 
 
 class OutOfReach(Exception):
-    """The algorithm's guarantee ends here. `str(error)` says why."""
+    """Raised if an algorithm does not apply to the history. The message gives the reason."""
 
 
 def in_moments(order: Sequence[Action]) -> list[tuple[int, Action]]:
-    """Each action of a linearization with the earliest moment at which it can happen: right after that event."""
+    """Pairs each action of a linearization with the earliest moment at which it can take effect."""
     moment = order[0].invoked if order else 0
     found: list[tuple[int, Action]] = []
     for action in order:
@@ -44,7 +42,7 @@ def in_moments(order: Sequence[Action]) -> list[tuple[int, Action]]:
 
 
 def merged(orders: Sequence[Sequence[Action]]) -> list[Action]:
-    """One linearization of independent parts: each keeps its order, and every action its earliest moment there."""
+    """Merges the linearizations of independent parts."""
     if len(orders) == 1:
         return list(orders[0])
     timed = [each for order in orders for each in in_moments(order)]
@@ -53,5 +51,5 @@ def merged(orders: Sequence[Sequence[Action]]) -> list[Action]:
 
 
 def once(actions: Iterable[Action]) -> list[Action]:
-    """Each action at its first occurrence."""
+    """Removes duplicate actions, keeping the first position of each."""
     return list({action.invoked: action for action in actions}.values())

@@ -1,18 +1,14 @@
-"""The general search: exact for every model, in time and memory that grow with concurrency and not with length.
+"""The general linearizability search, which is exact for every model.
 
-As for registers (../linearizability/frontier.py, which explains the theory): Wing and Gong's search, in Lowe's
-just-in-time form, remembering only the configurations after each event. A configuration is a state and one bit for each
-action that is open. When no configuration is left after a return, the events so far are not linearizable. What is said
-there about widths, twins and dominance holds for every model. In a model's own words (checkers/models/model.py):
+This is the frontier search of ../linearizability/frontier_search.py, with its pruning rules expressed through the Model
+protocol:
 
-- Observations. An open action that changes no state is linearized as soon as its call is possible. It cannot harm.
-- Dominance. Of two configurations with equal certain actions done, one whose state covers the other's, with more
-  observations done and no other unknown actions spent, can do all that the other can.
-- Independence. Of neighbours that could as well stand the other way round, one order is enough: an action is not taken
-  directly after one that returns later and that it is independent of, unless somebody observed the state in between.
-  (Swapping such neighbours makes every sequence one that is not skipped: each swap leaves fewer pairs in the wrong
-  order.) The action that has to happen now returns first of all that are open; so it goes first, and the others wait
-  until somebody needs them. Nobody has to guess which unknown additions to a counter happened, before it is read.
+- Observations: an open read-only action is linearized as soon as the state allows it.
+- Dominance: given the same certain updates, a configuration dominates if its state covers the other's, it has more
+  observations done, and it has used no other indeterminate actions.
+- Independence: an action is not taken directly after an independent one that returns later, unless the state between
+  them was observed. Each swap removes an inversion, so every order has an equivalent that is not skipped. Other actions
+  therefore wait until needed: indeterminate additions to a counter are not guessed before it is read.
 """
 
 from __future__ import annotations
@@ -29,18 +25,18 @@ from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outc
 
 WIDTHS: Final = (24, 96, 512, 1 << 62)
 STEPS_FOR_EACH: Final = 32
-"""Nodes explored at one event for each configuration that the width permits."""
+"""The number of nodes explored per event and unit of width."""
 STEPS_BETWEEN_LOOKS: Final = 512
-"""Between checks of the time budget."""
+"""The number of steps between checks of the time limit."""
 MOST_COMPARED: Final = 64
 """How many configurations of one bucket are compared with a new one: dominance only saves time."""
 
 Path: TypeAlias = "tuple[Path, Action] | None"
-"""How a configuration came about, last step first."""
+"""A linked list of linearized actions, latest first."""
 
 
 class Configuration(NamedTuple):
-    """`done`: open certain actions that are linearized; `spent`: unknown actions that happened; sets of slots."""
+    """A state with two bit sets: linearized open actions (`done`) and used indeterminate actions (`spent`)."""
 
     state: State
     done: int
@@ -49,22 +45,22 @@ class Configuration(NamedTuple):
 
 
 Node: TypeAlias = tuple[Configuration, Action | None]
-"""A configuration between two events, and the action that led there if nobody has observed the state since."""
+"""A configuration, with the last action if its effect has not been observed."""
 
 
 def search(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequence[State] = ()) -> Outcome:
-    """Raises OutOfTime when the budget is used up. A contradiction is what had returned in the shortest prefix that
-    nothing explains.
+    """Returns a linearization, or the completed actions of the shortest invalid prefix. Raises OutOfTime.
 
-    `starts`: states in which the object may begin, if it is not new."""
+    `starts` overrides the model's initial state with several alternatives.
+    """
     for width in WIDTHS:
         run = _Run(model, width, budget, starts or (model.start,))
-        blocked = run.through(actions)
+        blocked = run.process(actions)
         if blocked is None:
             return Linearizable(unfold(run.best_path()))
         if not run.cut:
             return Contradiction([a for a in actions if a.certain and a.returned <= blocked.returned])
-    raise AssertionError("the last width cuts nothing")
+    raise AssertionError("the last width is unlimited")
 
 
 class _Run:
@@ -79,8 +75,8 @@ class _Run:
         self._steps = 0
         self._frontier = [Configuration(state, 0, 0, None) for state in starts]
 
-    def through(self, actions: Sequence[Action]) -> Action | None:
-        """The action whose return nothing explains, or None."""
+    def process(self, actions: Sequence[Action]) -> Action | None:
+        """Processes all events. Returns the action whose return empties the frontier, if any."""
         for _, is_return, action in _events(actions):
             if not is_return:
                 self._invoke(action)
@@ -113,9 +109,10 @@ class _Run:
         self._frontier = self._narrow(list(after.values()))
 
     def _explore(self, todo: list[Node], goal_bit: int) -> Iterator[Configuration]:
-        """All configurations in which the goal has just been linearized, except those that spent more than others.
+        """Yields the configurations that end by linearizing the goal.
 
-        Shortest ways first: then a detour over unknown actions is known to be one."""
+        The search is breadth-first, so paths that use unnecessary indeterminate actions are found later and pruned.
+        """
         seen: dict[tuple[State, int, Call | None], list[int]] = {}
         queue = deque(todo)
         end = self._steps + self._width * STEPS_FOR_EACH
@@ -124,22 +121,22 @@ class _Run:
                 self.cut = True
                 return
             self._count()
-            here, last = queue.popleft()
-            for action in self._steps_from(here, last):
-                for there, unseen in self._step(here, action):
-                    if there.done & goal_bit:
-                        yield there
-                    elif _is_new(seen, there, unseen):
-                        queue.append((there, unseen))
+            current, last = queue.popleft()
+            for action in self._steps_from(current, last):
+                for successor, unseen in self._step(current, action):
+                    if successor.done & goal_bit:
+                        yield successor
+                    elif _is_new(seen, successor, unseen):
+                        queue.append((successor, unseen))
 
     def _count(self) -> None:
         if self._steps % STEPS_BETWEEN_LOOKS == 0:
             self._budget.spend()
         self._steps += 1
 
-    def _steps_from(self, here: Configuration, last: Action | None) -> Iterator[Action]:
-        """One of each set of twins, except those that the rule of independence skips."""
-        taken = here.done | here.spent
+    def _steps_from(self, current: Configuration, last: Action | None) -> Iterator[Action]:
+        """Yields one of each group of identical actions, unless the independence rule skips it."""
+        taken = current.done | current.spent
         for twins in self._open.twins.values():
             action = self._open.first(twins, taken)
             if action is not None and not (last is not None and self._belongs_before(action, last)):
@@ -149,24 +146,24 @@ class _Run:
         first = (action.returned, action.invoked) < (last.returned, last.invoked)
         return first and self._model.independent(last.call, action.call)
 
-    def _step(self, here: Configuration, action: Action) -> Iterator[Node]:
+    def _step(self, current: Configuration, action: Action) -> Iterator[Node]:
         """Linearizes the action, and all open observations that are possible then."""
         bit = self._open.slot[action.invoked]
-        done, spent = (here.done | bit, here.spent) if action.certain else (here.done, here.spent | bit)
-        for state in self._model.step(here.state, action.call):
-            there = Configuration(state, done, spent, (here.path, action))
-            observed = self._observed(there)
-            yield observed, action if observed is there else None
+        done, spent = (current.done | bit, current.spent) if action.certain else (current.done, current.spent | bit)
+        for state in self._model.step(current.state, action.call):
+            successor = Configuration(state, done, spent, (current.path, action))
+            observed = self._observed(successor)
+            yield observed, action if observed is successor else None
 
-    def _observed(self, here: Configuration) -> Configuration:
-        done, path = here.done, here.path
+    def _observed(self, current: Configuration) -> Configuration:
+        done, path = current.done, current.path
         for bit, action in self._open.waiting(done):
-            if any(True for _ in self._model.step(here.state, action.call)):
+            if any(True for _ in self._model.step(current.state, action.call)):
                 done, path = done | bit, (path, action)
-        return here if done == here.done else here._replace(done=done, path=path)
+        return current if done == current.done else current._replace(done=done, path=path)
 
     def _narrow(self, found: list[Configuration]) -> list[Configuration]:
-        """Without configurations that others cover; only the best of them if there are too many."""
+        """Drops dominated configurations, and trims the rest to the width."""
         if len(found) > 1:
             found.sort(key=self._cost)
             found = self._undominated(found)
@@ -185,7 +182,7 @@ class _Run:
             bucket = buckets.setdefault((model.group(each.state), each.done & ~observers), [])
             if not any(self._covers(other, each, observers) for other in bucket[:MOST_COMPARED]):
                 bucket.append(each)
-        # One of each bucket in turn: what is cut should differ little from what stays.
+        # Interleave the buckets, so that trimming keeps the frontier diverse.
         rounds = zip_longest(*buckets.values())
         return [each for row in rounds for each in row if each is not None]
 
@@ -203,11 +200,13 @@ def _events(actions: Sequence[Action]) -> list[tuple[int, bool, Action]]:
     return found
 
 
-def _is_new(seen: dict[tuple[State, int, Call | None], list[int]], there: Configuration, unseen: Action | None) -> bool:
-    """Whether this is the first configuration like it that spent no more; it is then remembered."""
-    spent = there.spent
-    key = (there.state, there.done, unseen.call if unseen is not None else None)
-    for known in {key, (there.state, there.done, None)}:
+def _is_new(
+    seen: dict[tuple[State, int, Call | None], list[int]], successor: Configuration, unseen: Action | None
+) -> bool:
+    """Records the configuration and returns True, unless a dominating one was already visited."""
+    spent = successor.spent
+    key = (successor.state, successor.done, unseen.call if unseen is not None else None)
+    for known in {key, (successor.state, successor.done, None)}:
         if any(not cheaper & ~spent for cheaper in seen.get(known, ())):
             return False
     seen.setdefault(key, []).append(spent)
@@ -219,7 +218,7 @@ def _keep(found: dict[tuple[State, int, int], Configuration], each: Configuratio
 
 
 def unfold(path: Path) -> list[Action]:
-    """The actions in order."""
+    """Converts a path to a list of actions in linearization order."""
     order: list[Action] = []
     while path is not None:
         path, action = path

@@ -1,11 +1,10 @@
-"""Counters: two reads that no sum of the additions between them can connect, found in O(n log n).
+"""Refutes a counter history in O(n log n) by bounding the change between two reads.
 
-Let read a have returned before read b was sent. An addition can count for b and not for a if it was sent before b
-returned and had not returned when a was sent; it must if it lies completely between the two. So b's answer minus a's is
-at least the sum of what must be added and of everything that may be subtracted, and at most the reverse. Each read is
-compared with the last one that had returned before it; the object's initial value counts as a read, if it is known.
-This does not say which additions happened: if every pair passes, a search decides, unless there is only one read and
-the initial value is not known.
+Suppose read a returned before read b was invoked. An addition may fall between them if it was invoked before b returned
+and had not returned when a was invoked; it must if it lies entirely between them. This bounds b - a from both sides.
+Each read is compared with the last one that preceded it, and a known initial value counts as a read.
+
+Passing all bounds proves nothing unless there is only one read, so the general search then decides.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ BEFORE_ALL: Final = -(1 << 62)
 
 
 class _Sums:
-    """The sum that was added by each moment."""
+    """Prefix sums of additions over time."""
 
     def __init__(self, moments: Iterable[tuple[int, int]]) -> None:
         ordered = sorted(moments)
@@ -34,8 +33,8 @@ class _Sums:
         return self._sums[bisect_left(self._moments, moment)]
 
 
-class _Between:
-    """For additions of one sign, as positive numbers."""
+class _Bounds:
+    """Bounds the total magnitude of the additions of one sign between two reads."""
 
     def __init__(self, adds: Sequence[Action], sign: int) -> None:
         own = [(add, number) for add in adds if (number := sign * cast(int, add.call.input)) > 0]
@@ -47,14 +46,16 @@ class _Between:
         return self._sent.before(second.returned) - self._done.before(first.invoked)
 
     def least(self, first: Action, second: Action) -> int:
-        """Or less: additions that were open between the two reads are subtracted as well."""
+        """Returns a lower bound, which is not tight if an addition spans the gap between the reads."""
         return max(0, self._done.before(second.invoked) - self._certainly_sent.before(first.returned))
 
 
 def decide(actions: Sequence[Action], *, begins_new: bool) -> Outcome:
-    """`begins_new`: the counter began at 0. Raises OutOfReach."""
+    """Checks the bounds, or raises OutOfReach if they are inconclusive. `begins_new` means that the counter starts at
+    0.
+    """
     adds = [action for action in actions if action.call.f == "add"]
-    more, less = _Between(adds, 1), _Between(adds, -1)
+    increments, decrements = _Bounds(adds, 1), _Bounds(adds, -1)
     reads = [action for action in actions if action.call.f == "read" and action.certain]
     if begins_new:
         reads.append(Action(Call("read", None, 0), True, BEFORE_ALL, BEFORE_ALL + 1))
@@ -68,7 +69,7 @@ def decide(actions: Sequence[Action], *, begins_new: bool) -> Outcome:
             continue
         first = returned[at - 1]
         change = cast(int, second.call.output) - cast(int, first.call.output)
-        least = more.least(first, second) - less.most(first, second)
-        if not least <= change <= more.most(first, second) - less.least(first, second):
+        least = increments.least(first, second) - decrements.most(first, second)
+        if not least <= change <= increments.most(first, second) - decrements.least(first, second):
             return Contradiction([a for a in actions if a.certain and a.returned <= second.returned])
-    raise OutOfReach("any two reads go together with what was added between them")
+    raise OutOfReach("every pair of reads is within its bounds")

@@ -1,4 +1,4 @@
-"""Operations of any object in words, for people: who did what, and when it was known."""
+"""Formats operations on queues, stacks, sets and locks for anomaly descriptions."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ _NOUNS: Final = {name: name for name in ("acquire", "release", "dequeue", "pop",
 
 
 def did(op: Operation) -> str:
-    """'process 3 dequeued 7 at 0.005 s'"""
+    """Returns text such as 'process 3 dequeued 7 at 0.005 s'."""
     return f"process {op.process} {done(op)} {at((op.completion or op.invoke).time)}"
 
 
 def done(op: Operation) -> str:
-    """'dequeued 7', 'found the queue empty', 'acquired the lock (token 5)'"""
+    """Returns text such as 'dequeued 7', 'found the queue empty', 'acquired the lock (token 5)'."""
     if op.f in ("dequeue", "pop"):
         object_ = "queue" if op.f == "dequeue" else "stack"
         past = "dequeued" if op.f == "dequeue" else "popped"
@@ -41,12 +41,12 @@ def done(op: Operation) -> str:
 
 
 def _micro(micro: Any) -> str:
-    """'read x = 1', 'wrote y = 2'"""
+    """Returns text such as 'read x = 1', 'wrote y = 2'."""
     return f"{'read' if micro[0] in ('r', 'read') else 'wrote'} {micro[1]} = {value(micro[2])}"
 
 
 def deed(op: Operation) -> str:
-    """'process 3's enqueue of 7'"""
+    """Returns text such as 'process 3's enqueue of 7'."""
     return f"process {op.process}'s {_NOUNS.get(op.f) or f'{op.f} of {value(asked(op))}'}"
 
 
@@ -55,16 +55,16 @@ def asked(op: Operation) -> Any:
 
 
 def had_been(op: Operation) -> str:
-    """'process 3's enqueue of 7 had been acknowledged at 0.002 s'"""
+    """Returns text such as 'process 3's enqueue of 7 had been acknowledged at 0.002 s'."""
     return f"{deed(op)} had been acknowledged {at((op.completion or op.invoke).time)}"
 
 
 def sent(op: Operation) -> str:
-    """'process 3's enqueue of 7 was sent at 0.001 s'"""
+    """Returns text such as 'process 3's enqueue of 7 was sent at 0.001 s'."""
     return f"{deed(op)} was sent {at(op.invoke.time)}"
 
 
 def between(op: Operation) -> str:
-    """With both ends: 'process 3 dequeued 7 (0.004 s to 0.005 s)'"""
+    """Describes an operation with its interval, such as "process 3 dequeued 7 (0.004 s to 0.005 s)"."""
     known = op.outcome is EventType.OK and op.completion is not None
     return f"{f'process {op.process} {done(op)}' if known else deed(op)} {ends(op)}"

@@ -1,23 +1,18 @@
-"""Reads judged by the log indexes that the nodes report: exact, as far as the indexes are true.
+"""Checks reads against the log indexes that nodes report. The result is exact if the indexes are correct.
 
-The log is the one order. A write stands at its entry's index; a read says which index the state that it read had
-reached. Of any read, whatever its mode, three things must hold:
+A write reports its entry's index, and a read the index of the state that it read. Every read mode requires:
 
-1. An index holds one entry: no two writes report the same.
-2. The log only grows: a write stands above every index that had been reported before it was invoked.
-3. A read at index i returns the value of the last write to its key at or below i.
+1. No two writes report the same index.
+2. A write's index exceeds every index reported before its invocation.
+3. A read at index i returns the last write to its key at or below i.
 
-Sequential and linearizable reads promise more:
+A sequential read's index is also at least the highest that its process has seen. A linearizable read's index is at
+least the highest reported before its invocation.
 
-4. Sequential: a process never goes back. Each of its reads reports an index no lower than any that it had seen before.
-5. Linearizable: nobody goes back. A read reports an index no lower than any that had been reported before it was
-   invoked.
-
-An unknown write reports no index. If its value was read it has one all the same: above every index at which its key
-still had another value before that, and at or below the lowest index at which it was read. An unknown compare-and-set
-whose value was read comes directly after the value that it expected, which may be another unknown write's. Each of
-these writes needs its own free index; assigning them by the earliest deadline succeeds whenever it is possible. Values
-may repeat, as long as no two observed unknown writes wrote the same value to one key.
+An indeterminate write reports no index. If its value was read, its index lies above the last observation of the
+previous value, and at or below the first observation of its own. An indeterminate compare-and-set directly follows its
+expected value. Each such write needs a distinct free index, assigned by earliest deadline. Values may repeat, unless
+two observed indeterminate writes wrote the same value to one key.
 """
 
 from __future__ import annotations
@@ -37,42 +32,44 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 @dataclass(frozen=True)
 class SequentialByIndex:
-    """Sequential reads depend on log indexes, so answers without one are unknown."""
+    """Checks sequential reads. The verdict is unknown if a response lacks a log index."""
 
     name: str = "sequential-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        return _judge(self.name, recording, _going_back)
+        return _check(self.name, recording, _session_regressions)
 
 
 @dataclass(frozen=True)
 class LinearizableByIndex:
-    """If not every answer reports a log index there is nothing to replay, and nothing is lost: linearizability is
-    decided by values."""
+    """Checks linearizable reads. It is skipped if a response lacks a log index; values are checked separately."""
 
     name: str = "linearizable-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        return _not_reported(self.name, recording) or _judge(self.name, recording, _behind)
+        return _not_reported(self.name, recording) or _check(self.name, recording, _global_regressions)
 
 
 @dataclass(frozen=True)
 class StaleByIndex:
-    """If not every answer reports a log index there is nothing to replay."""
+    """Checks stale reads. It is skipped if a response lacks a log index."""
 
     name: str = "stale-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        return _not_reported(self.name, recording) or _judge(self.name, recording, lambda answered: iter(()))
+        return _not_reported(self.name, recording) or _check(self.name, recording, lambda completed: iter(()))
 
 
 def against_the_log(operations: Sequence[Operation], *, replay: bool) -> list[Anomaly]:
-    """What contradicts the log indexes of linearizable operations. Those without one prove nothing. `replay`: values
-    are checked too, if every answer has an index and no two unknown writes wrote the same value to a key."""
-    answered = [op for op in operations if op.outcome is EventType.OK]
-    known = [op for op in answered if _index(op) is not None]
-    found = [*_shared_indexes(known), *_behind(known), *_against_real_time(known)]
-    if replay and len(known) == len(answered):
+    """Returns the anomalies among linearizable operations that report a log index.
+
+    With `replay`, values are checked too, provided that every response has an index and no indeterminate write is
+    ambiguous.
+    """
+    completed = [op for op in operations if op.outcome is EventType.OK]
+    known = [op for op in completed if _index(op) is not None]
+    found = [*_shared_indexes(known), *_global_regressions(known), *_against_real_time(known)]
+    if replay and len(known) == len(completed):
         all_steps = steps(operations)
         if _repeated_unknown(all_steps) is None:
             found += _replay(operations, all_steps)
@@ -80,35 +77,35 @@ def against_the_log(operations: Sequence[Operation], *, replay: bool) -> list[An
 
 
 def _not_reported(name: str, recording: Recording) -> Result | None:
-    answered = [op for op in recording.history.operations if op.outcome is EventType.OK]
-    silent = sum(_index(op) is None for op in answered)
-    if not silent:
+    completed = [op for op in recording.history.operations if op.outcome is EventType.OK]
+    unindexed = sum(_index(op) is None for op in completed)
+    if not unindexed:
         return None
-    nothing = f"nothing was replayed: {silent:,} of {len(answered):,} answers report no log index"
+    nothing = f"nothing was replayed: {unindexed:,} of {len(completed):,} responses report no log index"
     return Result(checker=name, verdict=Verdict.VALID, algorithm=nothing)
 
 
-def _judge(name: str, recording: Recording, reads: Callable[[Sequence[Operation]], Iterator[Anomaly]]) -> Result:
-    """`reads`: what the mode promises about a read's index."""
+def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]], Iterator[Anomaly]]) -> Result:
+    """Runs the common checks and `reads`, the mode's own check of read indexes."""
     operations = recording.history.operations
-    answered = [op for op in operations if op.outcome is EventType.OK]
+    completed = [op for op in operations if op.outcome is EventType.OK]
     refused = list(refused_matches(operations))
     unclear = Verdict.INVALID if refused else Verdict.UNKNOWN
-    result = Result(checker=name, verdict=unclear, anomalies=refused, operations=len(answered))
-    silent = [op for op in answered if _index(op) is None]
-    if silent:
-        result.reason = f"{len(silent)} ok operations report no log index, the first at event {silent[0].invoked}"
+    result = Result(checker=name, verdict=unclear, anomalies=refused, operations=len(completed))
+    unindexed = [op for op in completed if _index(op) is None]
+    if unindexed:
+        result.reason = f"{len(unindexed)} ok operations report no log index, the first at event {unindexed[0].invoked}"
         return result
     all_steps = steps(operations)
     repeated = _repeated_unknown(all_steps)
     if repeated is not None:
-        result.reason = f"which unknown write put it there is not known: {describe(repeated.operation)}"
+        result.reason = f"an indeterminate write's value has several possible writers: {describe(repeated.operation)}"
         return result
     result.anomalies = [
         *refused,
-        *_shared_indexes(answered),
-        *reads(answered),
-        *_against_real_time(answered),
+        *_shared_indexes(completed),
+        *reads(completed),
+        *_against_real_time(completed),
         *_replay(operations, all_steps),
     ]
     result.verdict = Verdict.INVALID if result.anomalies else Verdict.VALID
@@ -116,7 +113,7 @@ def _judge(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
 
 
 def _repeated_unknown(all_steps: Sequence[Step]) -> Step | None:
-    """An unknown write of a value that another unknown write wrote to the same key, or that was there at first."""
+    """Finds an indeterminate write of the initial value, or of the same value as another indeterminate write."""
     seen: set[tuple[str | None, bytes | None]] = set()
     for step in all_steps:
         if step.writes is not None and step.operation.outcome is not EventType.OK:
@@ -130,7 +127,7 @@ def _index(op: Operation) -> int | None:
     return op.completion.log_index if op.completion is not None else None
 
 
-def _known(op: Operation) -> int:
+def _required_index(op: Operation) -> int:
     index = _index(op)
     assert index is not None
     return index
@@ -140,39 +137,39 @@ def _is_entry(op: Operation) -> bool:
     return op.f not in READS
 
 
-def _shared_indexes(answered: Sequence[Operation]) -> Iterator[Anomaly]:
+def _shared_indexes(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     holders: dict[int, Operation] = {}
-    for op in filter(_is_entry, answered):
-        other = holders.setdefault(_known(op), op)
+    for op in filter(_is_entry, completed):
+        other = holders.setdefault(_required_index(op), op)
         if other is not op:
             yield Anomaly(
                 kind="shared-index",
                 key=op.key,
                 operations=[other.invoked, op.invoked],
-                text=f"{describe(other)} and {describe(op)}, and both got log index {_known(op)}",
+                text=f"{describe(other)} and {describe(op)}, and both got log index {_required_index(op)}",
             )
 
 
-def _going_back(answered: Sequence[Operation]) -> Iterator[Anomaly]:
+def _session_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     highest: dict[int, Operation] = {}
-    for op in answered:
+    for op in completed:
         before = highest.get(op.process)
-        if before is not None and not _is_entry(op) and _known(op) < _known(before):
-            yield _old(op, before, "index-went-back", f"it had already seen log index {_known(before)}")
-        if before is None or _known(op) > _known(before):
+        if before is not None and not _is_entry(op) and _required_index(op) < _required_index(before):
+            yield _old(op, before, "index-went-back", f"it had already seen log index {_required_index(before)}")
+        if before is None or _required_index(op) > _required_index(before):
             highest[op.process] = op
 
 
-def _behind(answered: Sequence[Operation]) -> Iterator[Anomaly]:
-    seen = _seen_before(answered)
-    for op in answered:
+def _global_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
+    seen = _seen_before(completed)
+    for op in completed:
         before = seen.get(op.invoked)
-        if before is not None and not _is_entry(op) and _known(op) < _known(before):
-            yield _old(op, before, "index-behind", f"log index {_known(before)} had been reported")
+        if before is not None and not _is_entry(op) and _required_index(op) < _required_index(before):
+            yield _old(op, before, "index-behind", f"log index {_required_index(before)} had been reported")
 
 
 def _old(op: Operation, before: Operation, kind: str, known: str) -> Anomaly:
-    text = f"{describe(op)}{_where(op)}, at log index {_known(op)}, after {known}: {describe(before)}"
+    text = f"{describe(op)}{_where(op)}, at log index {_required_index(op)}, after {known}: {describe(before)}"
     return Anomaly(kind=kind, key=op.key, operations=[before.invoked, op.invoked], text=text)
 
 
@@ -181,38 +178,38 @@ def _where(op: Operation) -> str:
 
 
 def _seen_before(operations: Sequence[Operation]) -> dict[int, Operation]:
-    """Invocation -> the operation with the highest index among all answers until then."""
-    answers = sorted((op for op in operations if op.outcome is EventType.OK), key=lambda op: op.returned)
+    """Maps each invocation index to the completed operation with the highest log index at that point."""
+    responses = sorted((op for op in operations if op.outcome is EventType.OK), key=lambda op: op.returned)
     found: dict[int, Operation] = {}
     highest: Operation | None = None
     position = 0
     for op in operations:
-        while position < len(answers) and answers[position].returned < op.invoked:
-            if highest is None or _known(answers[position]) > _known(highest):
-                highest = answers[position]
+        while position < len(responses) and responses[position].returned < op.invoked:
+            if highest is None or _required_index(responses[position]) > _required_index(highest):
+                highest = responses[position]
             position += 1
         if highest is not None:
             found[op.invoked] = highest
     return found
 
 
-def _against_real_time(answered: Sequence[Operation]) -> Iterator[Anomaly]:
-    seen = _seen_before(answered)
-    for op in filter(_is_entry, answered):
+def _against_real_time(completed: Sequence[Operation]) -> Iterator[Anomaly]:
+    seen = _seen_before(completed)
+    for op in filter(_is_entry, completed):
         before = seen.get(op.invoked)
-        if before is not None and _known(before) >= _known(op):
+        if before is not None and _required_index(before) >= _required_index(op):
             yield Anomaly(
                 kind="write-order",
                 key=op.key,
                 operations=[before.invoked, op.invoked],
-                text=f"{describe(op)} at log index {_known(op)}, invoked only after log index {_known(before)} had "
-                f"been reported: {describe(before)}",
+                text=f"{describe(op)} at log index {_required_index(op)}, invoked only after log index "
+                f"{_required_index(before)} had been reported: {describe(before)}",
             )
 
 
 @dataclass(frozen=True, slots=True)
-class _Sight:
-    """At log index `index` the key held `value`, as `step` saw it."""
+class _Observation:
+    """An observation by `step` that its key held `value` at log index `index`."""
 
     index: int
     value: bytes
@@ -227,83 +224,93 @@ def _replay(operations: Sequence[Operation], all_steps: Sequence[Step]) -> Itera
     windows: list[Window] = []
     for key_steps in by_key.values():
         yield from _replay_key(key_steps, seen_before, windows)
-    taken = {_known(op) for op in operations if op.outcome is EventType.OK and _is_entry(op)}
+    taken = {_required_index(op) for op in operations if op.outcome is EventType.OK and _is_entry(op)}
     yield from unplaced(windows, taken)
 
 
 def _replay_key(
     key_steps: Sequence[Step], seen_before: dict[int, Operation], windows: list[Window]
 ) -> Iterator[Anomaly]:
-    """Goes through the observations of one key up the log. `holder` is the write in place, and `above` the lowest index
-    above which the next write may be: that of the holder, or of its last observation."""
+    """Replays one key's observations in log order.
+
+    `holder` is the current write, and the next write must have an index greater than `above`.
+    """
     certain = [step for step in key_steps if step.operation.outcome is EventType.OK]
-    placed = sorted((step for step in certain if step.writes is not None), key=lambda step: _known(step.operation))
-    at = [_known(step.operation) for step in placed]
+    placed = sorted(
+        (step for step in certain if step.writes is not None), key=lambda step: _required_index(step.operation)
+    )
+    at = [_required_index(step.operation) for step in placed]
     unknown = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
     above, holder = 0, None
-    for sight in sorted((_sight(step) for step in certain if step.reads is not None), key=lambda sight: sight.index):
-        position = bisect_right(at, sight.index) - 1
+    for observation in sorted(
+        (_observation(step) for step in certain if step.reads is not None), key=lambda observation: observation.index
+    ):
+        position = bisect_right(at, observation.index) - 1
         if position >= 0 and at[position] > above:
             above, holder = at[position], placed[position]
-        if sight.value == (INITIAL if holder is None else holder.writes):
-            above = max(above, sight.index)
-        elif sight.value in unknown:
-            chain = _written_since(sight, holder, unknown)
+        if observation.value == (INITIAL if holder is None else holder.writes):
+            above = max(above, observation.index)
+        elif observation.value in unknown:
+            chain = _written_since(observation, holder, unknown)
             if chain is None:
-                yield _wrong_value(sight, holder, unknown.pop(sight.value))
+                yield _wrong_value(observation, holder, unknown.pop(observation.value))
                 continue
-            windows += _windows(chain, sight, above, seen_before)
-            above, holder = sight.index, chain[-1]
+            windows += _windows(chain, observation, above, seen_before)
+            above, holder = observation.index, chain[-1]
             for write in chain:
                 del unknown[write.writes]
         else:
-            yield _wrong_value(sight, holder)
+            yield _wrong_value(observation, holder)
 
 
-def _written_since(sight: _Sight, holder: Step | None, unknown: dict[bytes | None, Step]) -> list[Step] | None:
-    """The unknown writes after the holder's that explain the observed value, in their order: a compare-and-set needs
-    the value that it expected, from the holder or from another unknown write. None: the value cannot have been
-    there."""
-    there = INITIAL if holder is None else holder.writes
-    chain = [unknown[sight.value]]
-    while (expected := chain[0].reads) is not None and expected != there:
+def _written_since(
+    observation: _Observation, holder: Step | None, unknown: dict[bytes | None, Step]
+) -> list[Step] | None:
+    """Returns the chain of indeterminate writes from `holder` to the observed value, or None if there is none."""
+    current = INITIAL if holder is None else holder.writes
+    chain = [unknown[observation.value]]
+    while (expected := chain[0].reads) is not None and expected != current:
         if expected not in unknown or unknown[expected] in chain:
             return None
         chain.insert(0, unknown[expected])
     return chain
 
 
-def _windows(chain: Sequence[Step], sight: _Sight, above: int, seen_before: dict[int, Operation]) -> Iterator[Window]:
-    """Consecutive windows, so that the earliest deadline first keeps the chain's order."""
+def _windows(
+    chain: Sequence[Step], observation: _Observation, above: int, seen_before: dict[int, Operation]
+) -> Iterator[Window]:
+    """Yields consecutive windows, so that the earliest deadline first keeps the chain's order."""
     for number, write in enumerate(chain, 1):
-        told = seen_before.get(write.operation.invoked)
-        above = max(above, _known(told)) if told is not None else above
-        yield Window(above, sight.index - len(chain) + number, write, sight.step)
+        highest = seen_before.get(write.operation.invoked)
+        above = max(above, _required_index(highest)) if highest is not None else above
+        yield Window(above, observation.index - len(chain) + number, write, observation.step)
         above += 1
 
 
-def _sight(step: Step) -> _Sight:
-    """A compare-and-set that matched read the state just below its own entry."""
+def _observation(step: Step) -> _Observation:
+    """Returns a compare-and-set that matched read the state just below its own entry."""
     assert step.reads is not None
-    return _Sight(_known(step.operation) - (step.writes is not None), step.reads, step)
+    return _Observation(_required_index(step.operation) - (step.writes is not None), step.reads, step)
 
 
-def _wrong_value(sight: _Sight, holder: Step | None, unknown: Step | None = None) -> Anomaly:
-    """`unknown`: the only compare-and-set that could have written the value, and did not find what it expected."""
-    op = sight.step.operation
+def _wrong_value(observation: _Observation, holder: Step | None, unknown: Step | None = None) -> Anomaly:
+    """Describes a wrong read. `unknown` is a compare-and-set to that value that cannot have matched."""
+    op = observation.step.operation
     if holder is None:
-        should = "nothing had been written to that key by then"
+        explanation = "nothing had been written to that key by then"
     elif holder.operation.outcome is EventType.OK:
-        index = _known(holder.operation)
-        should = f"the last write to it at or below that index was at log index {index}: {describe(holder.operation)}"
+        index = _required_index(holder.operation)
+        explanation = (
+            f"the last write to it at or below that index was at log index {index}: {describe(holder.operation)}"
+        )
     else:
-        should = f"a read at that index or below had already seen a later value: {describe(holder.operation)}"
+        explanation = f"a read at that index or below had already seen a later value: {describe(holder.operation)}"
     if unknown is not None:
-        should = f"only this could have put it there: {describe(unknown.operation)}; and {should}"
-    named = [step.operation.invoked for step in (sight.step, holder, unknown) if step is not None]
+        explanation = f"its only possible writer is this: {describe(unknown.operation)}; and {explanation}"
+    named = [step.operation.invoked for step in (observation.step, holder, unknown) if step is not None]
     return Anomaly(
         kind="stale-read" if op.f in READS and unknown is None else "wrong-value",
         key=op.key,
         operations=sorted(named),
-        text=f"{describe(op)}{_where(op)} at log index {sight.index}, but {should}",
+        text=f"{describe(op)}{_where(op)} at log index {observation.index}, but {explanation}",
     )

@@ -1,13 +1,10 @@
-"""Sequential consistency by the values alone, over all keys together; log indexes are not trusted.
+"""Checks sequential consistency across all keys from values alone, without trusting log indexes.
 
-A compare-and-set that was refused though the value matched is explained by no order (`refused`). Of the rest, three
-attempts, cheapest first:
+After ruling out impossible compare-and-set responses, it tries three methods, cheapest first:
 
-1. A witness: the order that the nodes claim (log indexes) is only a guess here, and is checked like any other. An
-   order that keeps every process's own order and in which every read returns the last value written proves the
-   history valid.
-2. A refutation: saturation (`order`), polynomial. A cycle proves it invalid, and is the explanation.
-3. A search, within the budget (`search`). What it cannot decide is unknown.
+1. Verify the order of the reported log indexes as a candidate witness.
+2. Saturate the ordering constraints (order.py) in polynomial time. A cycle is a counterexample.
+3. Run a bounded search (search.py). If that is inconclusive, the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -28,7 +25,7 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 @dataclass(frozen=True)
 class SequentialByValue:
     search_steps: int = 500_000
-    """The most states that the search visits."""
+    """The maximum number of states that the search visits."""
     name: str = "sequential-by-value"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
@@ -45,7 +42,7 @@ class SequentialByValue:
         except UnwrittenValue as error:
             return _refuted(result, _unwritten(all_steps[error.step].operation), "a value that nobody wrote")
         except AmbiguousValues as error:
-            result.verdict, result.reason = Verdict.UNKNOWN, f"{error}, so that values do not tell writes apart"
+            result.verdict, result.reason = Verdict.UNKNOWN, f"{error}, so reads cannot identify the writer"
             return result
         if order.saturate(budget) is None:
             return _refuted(result, explain(order, budget), "saturation (Zennou et al., CAV 2019)")
@@ -56,7 +53,10 @@ class SequentialByValue:
         try:
             found = search(order, budget, self.search_steps)
         except OutOfTime:
-            result.verdict, result.reason = Verdict.UNKNOWN, "saturation found no contradiction and the search no order"
+            result.verdict, result.reason = (
+                Verdict.UNKNOWN,
+                "saturation found no cycle, and the search reached its limit",
+            )
             return result
         if found is None:
             result.verdict = Verdict.INVALID
@@ -90,8 +90,10 @@ def _no_order(all_steps: Sequence[Step]) -> Anomaly:
 
 
 def claimed_order(all_steps: Sequence[Step]) -> list[int]:
-    """The steps by the log indexes that they report: reads after the writes at their index, an unknown write just
-    before the first read of its value. A step without an index stands where its session last was."""
+    """Sorts the steps by reported log index, with reads after the write at their index.
+
+    An indeterminate write goes just before its first read. Any other step without an index follows its session.
+    """
     first_seen: dict[tuple[str | None, bytes], int] = {}
     for step in all_steps:
         index = _claimed(step)
@@ -117,7 +119,7 @@ def _claimed(step: Step) -> int | None:
 
 
 def is_witness(all_steps: Sequence[Step], order: Sequence[int]) -> bool:
-    """Whether the order holds every step once, keeps each session's own order, and explains every read: the
+    """Returns True if the order holds every step once, keeps each session's own order, and explains every read: the
     definition of sequential consistency, word for word."""
     if sorted(order) != list(range(len(all_steps))):
         return False

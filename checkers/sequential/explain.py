@@ -1,9 +1,7 @@
-"""Explaining a refutation: a smallest set of operations that already contradict each other, and the cycle in words.
+"""Turns a saturation cycle into a minimal counterexample with a description.
 
-The cycle that saturation found, with the edges that its derived edges rest on, gives a first set. Then every read
-that is not needed is left out, and with it every write that nobody reads any more: leaving out reads and unobserved
-writes takes nothing away from any order that explained the whole, so no contradiction is invented. A write of unknown
-outcome counts only beside somebody who read it: without, it may never have happened.
+Shrinking starts from the cycle and the paths behind its derived edges. It drops only reads and unread writes, which
+cannot create a violation. An indeterminate write is kept only with a reader, which proves that it took effect.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ _STARTS = 50
 
 
 def explain(order: Order, budget: Budget) -> Anomaly:
-    """The anomaly of an order that has a cycle."""
+    """Builds the anomaly for an order that has a cycle."""
     chosen = _with_readers(order, _support(order, _shortest_cycle(order)))
     kept = _shrink([order.steps[number] for number in sorted(chosen)], order.writes_in_time, budget)
     small = Order(kept, order.writes_in_time)
@@ -37,7 +35,7 @@ def explain(order: Order, budget: Budget) -> Anomaly:
 
 
 def _cyclic(order: Order) -> set[int]:
-    """The steps on or between cycles: what remains when the ends are removed from both sides."""
+    """Returns the steps on or between cycles: what remains when the ends are removed from both sides."""
     into, out = list(order.sources_count), [len(targets) for targets in order.targets]
     sources: list[list[int]] = [[] for _ in order.steps]
     for source, target in order.edges:
@@ -68,33 +66,33 @@ def _shortest_cycle(order: Order) -> list[Edge]:
 
 
 def _path(order: Order, start: int, goal: int, inside: set[int] | None, rounds: int | None) -> list[Edge] | None:
-    """A shortest path of at least one edge, of edges found before that round."""
-    came: dict[int, Edge] = {}
+    """Returns a shortest non-empty path, using only edges from before round `rounds` if that is given."""
+    parents: dict[int, Edge] = {}
     queue = deque([start])
     while queue:
         number = queue.popleft()
         for target in order.targets[number]:
             edge = order.edges[number, target]
-            if target in came or (inside is not None and target not in inside):
+            if target in parents or (inside is not None and target not in inside):
                 continue
             if rounds is not None and edge.round >= rounds:
                 continue
-            came[target] = edge
+            parents[target] = edge
             if target == goal:
-                return _trace_back(came, start, goal)
+                return _trace_back(parents, start, goal)
             queue.append(target)
     return None
 
 
-def _trace_back(came: dict[int, Edge], start: int, goal: int) -> list[Edge]:
-    path = [came[goal]]
+def _trace_back(parents: dict[int, Edge], start: int, goal: int) -> list[Edge]:
+    path = [parents[goal]]
     while path[-1].source != start:
-        path.append(came[path[-1].source])
+        path.append(parents[path[-1].source])
     return path[::-1]
 
 
 def _support(order: Order, cycle: Sequence[Edge]) -> set[int]:
-    """The steps of the cycle and of the paths that its derived edges rest on, all the way down."""
+    """Returns the steps of the cycle and of the paths that its derived edges rest on, all the way down."""
     chosen: set[int] = set()
     waiting = list(cycle)
     seen: set[tuple[int, int]] = set()
@@ -104,7 +102,7 @@ def _support(order: Order, cycle: Sequence[Edge]) -> set[int]:
             continue
         seen.add((edge.source, edge.target))
         chosen |= {edge.source, edge.target}
-        waiting.extend(_grounds(order, edge))
+        waiting.extend(_premises(order, edge))
         if edge.read is not None:
             chosen.add(edge.read)
             source = order.source[edge.read]
@@ -112,7 +110,7 @@ def _support(order: Order, cycle: Sequence[Edge]) -> set[int]:
     return chosen | _sources_of(order, chosen)
 
 
-def _grounds(order: Order, edge: Edge) -> list[Edge]:
+def _premises(order: Order, edge: Edge) -> list[Edge]:
     if edge.read is None or edge.why is Why.INITIAL:
         return []
     if edge.why is Why.OVERWRITTEN_BEFORE:
@@ -125,7 +123,7 @@ def _grounds(order: Order, edge: Edge) -> list[Edge]:
 
 
 def _sources_of(order: Order, chosen: set[int]) -> set[int]:
-    """A read means nothing without the write that it read; a compare-and-set may have read another one's value."""
+    """Returns the writes that the chosen steps read from, transitively."""
     added: set[int] = set()
     waiting = list(chosen)
     while waiting:
@@ -137,7 +135,7 @@ def _sources_of(order: Order, chosen: set[int]) -> set[int]:
 
 
 def _with_readers(order: Order, chosen: set[int]) -> set[int]:
-    """And for every write of unknown outcome somebody who has read it, up to one whose outcome is known."""
+    """Adds, for each indeterminate write, a chain of readers that ends at a completed operation."""
     reader_of: dict[int, int] = {}
     waiting = deque(number for number, step in enumerate(order.steps) if not _is_unknown(step))
     while waiting:
@@ -158,11 +156,11 @@ def _is_unknown(step: Step) -> bool:
     return step.operation.outcome is EventType.INFO
 
 
-def _happened(some: Sequence[Step]) -> list[Step]:
-    """Without the writes of unknown outcome that none of these has read."""
-    certain = [step for step in some if not _is_unknown(step)]
-    kept = {id(step) for step in observed(certain, [step for step in some if _is_unknown(step)])}
-    return [step for step in some if not _is_unknown(step) or id(step) in kept]
+def _happened(steps: Sequence[Step]) -> list[Step]:
+    """Drops the indeterminate writes that none of the steps has read."""
+    certain = [step for step in steps if not _is_unknown(step)]
+    kept = {id(step) for step in observed(certain, [step for step in steps if _is_unknown(step)])}
+    return [step for step in steps if not _is_unknown(step) or id(step) in kept]
 
 
 def _contradicts(kept: Sequence[Step], writes_in_time: bool, budget: Budget) -> bool:
@@ -170,8 +168,7 @@ def _contradicts(kept: Sequence[Step], writes_in_time: bool, budget: Budget) -> 
 
 
 def _shrink(kept: list[Step], writes_in_time: bool, budget: Budget) -> list[Step]:
-    """Leaves out whatever is not needed, one step at a time, until everything is needed, or time is up: the result is
-    still contradictory, only perhaps not the smallest."""
+    """Removes steps one at a time until the counterexample is minimal or time runs out."""
     before = len(kept) + 1
     try:
         while len(kept) < before:
@@ -194,11 +191,11 @@ def _sentence(order: Order, edge: Edge) -> str:
     if edge.why is Why.PROCESS:
         return f"{before}, and then {after}"
     if edge.why is Why.READS_FROM:
-        return f"{before}, which must precede that {after}"
+        return f"{before}, which must come before {after}"
     if edge.why is Why.TIME:
-        return f"{before}, which ended before this was begun: {after}"
+        return f"{before}, which completed before this began: {after}"
     if edge.why is Why.INITIAL:
-        return f"{before}, the initial value, so this must precede that {after}"
+        return f"{before}, the initial value, which must come before {after}"
     assert edge.read is not None
     read = describe(order.steps[edge.read].operation)
-    return f"{before}, which must precede that {after} ({read}, {edge.why.value})"
+    return f"{before}, which must come before {after} ({read}, {edge.why.value})"

@@ -1,4 +1,6 @@
-"""What must come before what, in every order that would explain a history: the saturation of Zennou, Biswas,
+"""Derives the orderings that every sequentially consistent order must contain.
+
+This is the saturation of Zennou, Biswas,
 Bouajjani, Enea and Erradi, "Gradual Consistency Checking" (CAV 2019), section 5, on vector clocks.
 
 The certain edges are process order, reads-from, and that a read of the initial value precedes every write to its key;
@@ -35,7 +37,7 @@ from raftstorm.checkers.sequential.steps import INITIAL, Step, writers
 Clocks = npt.NDArray[np.int32]
 
 _CELLS = 1 << 22
-"""Simultaneous clock comparisons, so that memory stays proportional to the history."""
+"""The maximum number of clock comparisons per batch, which bounds memory use."""
 
 
 class Why(StrEnum):
@@ -76,7 +78,7 @@ class Order:
     precedes it."""
     edges: dict[tuple[int, int], Edge] = field(default_factory=dict)
     source: dict[int, int | None] = field(default_factory=dict)
-    """Reading step -> the step it read from; None: the initial value."""
+    """The step that each read returned, or None for the initial value."""
 
     def __post_init__(self) -> None:
         self.chains: list[list[int]] = []
@@ -127,7 +129,7 @@ class Order:
         self._reads = {key: np.array(numbers) for key, numbers in reads.items()}
 
     def _build_times(self) -> None:
-        """From each write to those that follow it in time with none in between: at most as many as overlap."""
+        """Adds the transitive reduction of the real-time order between writes."""
         writes = [number for number, step in enumerate(self.steps) if step.operation.f not in READS]
         by_return = sorted(writes, key=lambda number: self.steps[number].operation.returned)
         returned = [self.steps[number].operation.returned for number in by_return]
@@ -139,7 +141,7 @@ class Order:
                 self.add(Edge(before, number, Why.TIME))
 
     def add(self, edge: Edge) -> bool:
-        """Whether it was new."""
+        """Returns True if it was new."""
         if (edge.source, edge.target) in self.edges:
             return False
         self.edges[edge.source, edge.target] = edge
@@ -185,7 +187,7 @@ class Order:
                 yield from self._after_sources(clocks, reads, sources, own, number)
 
     def _before_reads(self, clocks: Clocks, reads: Any, sources: Any, own: Any, number: int) -> Iterator[Edge]:
-        """v precedes r, so v precedes w: for the last such v of this chain (the others precede it)."""
+        """Applies the first rule to the last write of a session that precedes each read."""
         chain, positions = int(self.chain[own[0]]), self.position[own]
         last = np.searchsorted(positions, clocks[reads, chain], side="left") - 1
         # A step that both reads and writes is in its own past, and is not a write before itself.
@@ -196,7 +198,7 @@ class Order:
             yield Edge(int(write[at]), int(sources[at]), Why.OVERWRITTEN_BEFORE, number, int(reads[at]))
 
     def _after_sources(self, clocks: Clocks, reads: Any, sources: Any, own: Any, number: int) -> Iterator[Edge]:
-        """w precedes v, so r precedes v: for the first such v of this chain (the others follow it)."""
+        """Applies the second rule to the first write of a session that follows each read's source."""
         for begin in range(0, len(reads), max(1, _CELLS // len(own))):
             part = slice(begin, begin + max(1, _CELLS // len(own)))
             yield from self._after_some_sources(clocks, reads[part], sources[part], own, number)

@@ -1,5 +1,4 @@
-"""Places in the log for unknown writes: each needs a free index of its own, within a window. Earliest deadline first
-finds places whenever there are any."""
+"""Assigns each indeterminate write a free log index within its window, by earliest deadline first."""
 
 from __future__ import annotations
 
@@ -13,7 +12,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(slots=True)
 class Window:
-    """An observed unknown write must stand above `above` and at or below `latest`."""
+    """The range (above, latest] of possible log indexes for an observed indeterminate write."""
 
     above: int
     latest: int
@@ -22,7 +21,7 @@ class Window:
 
 
 def unplaced(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
-    """Gives each window a free index of its own, earliest deadline first."""
+    """Yields an anomaly for each write that cannot be given a free index."""
     pending = sorted(windows, key=lambda window: window.above)
     waiting: list[tuple[int, int, Window]] = []
     index, position = 0, 0
@@ -37,16 +36,16 @@ def unplaced(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
             continue
         latest, _, window = heapq.heappop(waiting)
         if latest < index:
-            yield _no_place(window)
+            yield _no_free_index(window)
             index -= 1  # the index is still free
 
 
-def _no_place(window: Window) -> Anomaly:
+def _no_free_index(window: Window) -> Anomaly:
     write, observer = window.write.operation, window.observer.operation
     return Anomaly(
         kind="impossible-index",
         key=write.key,
         operations=[write.invoked, observer.invoked],
-        text=f"{describe(observer)} at log index {window.latest}, but the write of that value can only stand above "
+        text=f"{describe(observer)} at log index {window.latest}, but the write of that value must be above "
         f"log index {window.above}, and no index between them is free: {describe(write)}",
     )

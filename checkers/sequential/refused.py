@@ -1,6 +1,4 @@
-"""Compare-and-sets that did not match although they saw the expected value: no state explains such an answer, in any
-order.
-"""
+"""Finds compare-and-sets that reported a mismatch although they saw the expected value."""
 
 from __future__ import annotations
 
@@ -14,14 +12,14 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 def refused_matches(operations: Iterable[Operation]) -> Iterator[Anomaly]:
-    """An anomaly for each."""
+    """Yields an anomaly for each compare-and-set whose reported mismatch is impossible."""
     for op in operations:
         if op.f == "cas" and op.outcome is EventType.OK and not op.matched and _saw_what_it_expected(op):
             yield Anomaly(
                 kind="cas-refused-match",
                 key=op.key,
                 operations=[op.invoked],
-                text=f"{describe(op)}, the value that it expected, and answered that it did not match",
+                text=f"{describe(op)}, the value that it expected, but reported a mismatch",
             )
 
 

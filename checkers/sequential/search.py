@@ -1,8 +1,8 @@
-"""The bounded search for a sequential order, over frontiers: how far each process has come, and each key's value.
+"""A bounded backtracking search for a sequentially consistent order.
 
-Reads that fit are taken at once (a read that can be done now never has to wait: it changes nothing). Among writes the
-search tries every one that the saturated order allows next, those first whose key has no read left to do of its
-present value. States that led nowhere are remembered.
+A state is each process's progress and each key's value. Matching reads are taken immediately, since they change
+nothing. The search branches over the writes that the saturated order allows, preferring those that a read is waiting
+for, and memoizes dead ends.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ _SPEND_EVERY = 1024
 
 
 def search(order: Order, budget: Budget, most_states: int) -> list[int] | None:
-    """An order of all steps that is sequentially consistent, or None if there is none.
+    """Returns an order of all steps that is sequentially consistent, or None if there is none.
 
     Raises OutOfTime after `most_states` states, or when the budget is used up."""
     return _Search(order, budget, most_states).run()
 
 
 class _Search:
-    """A stack of choices instead of recursion: histories are longer than Python's recursion limit."""
+    """Searches with an explicit stack, because histories exceed Python's recursion limit."""
 
     def __init__(self, order: Order, budget: Budget, most_states: int) -> None:
         self._order = order
@@ -62,7 +62,7 @@ class _Search:
         return self._state() in self._dead
 
     def _state(self) -> tuple[frozenset[int], frozenset[tuple[str | None, bytes]]]:
-        """The ready steps determine the finished ones: those that no ready step precedes or equals."""
+        """Returns the ready steps determine the finished ones: those that no ready step precedes or equals."""
         return frozenset(self._ready), frozenset(self._values.items())
 
     def _fits(self, number: int) -> bool:
@@ -78,7 +78,7 @@ class _Search:
                 self._do(number)
 
     def _writes(self) -> list[int]:
-        """The writes that may come next, the most promising last."""
+        """Returns the writes that may come next, the most promising last."""
         wanted = {
             (step.key, step.reads)
             for number in self._ready

@@ -1,13 +1,10 @@
-"""Steps: operations reduced to what sequential consistency is about: who, where, what was read, what was written.
+"""Reduces operations to steps: a session, a key, the value read and the value written.
 
-A read is a step that reads; a write one that writes; a compare-and-set that matched does both, one that did not match
-only reads, and so does one from a value to itself, which changes nothing. What certainly failed is left out, and so is
-a read without an answer. An unknown write counts only if its value was observed, transitively: by a read, by the
-expected value of a compare-and-set that counts, or by the value that a mismatch returned. (An unknown write that nobody
-observed can be left out of any order, so it refutes nothing.)
+A successful compare-and-set both reads and writes; one that did not match, or that changes nothing, only reads. Failed
+operations and incomplete reads are dropped. An indeterminate write is kept only if its value was observed, directly or
+transitively, because otherwise it can be omitted from any order.
 
-A session is what one process did up to and with its first unknown operation: that one may take effect later than
-what the process does next, so nothing says in which order they stand. (The harness retires such a process anyway.)
+A session ends with a process's first indeterminate operation, which may take effect after the process's next one.
 """
 
 from __future__ import annotations
@@ -44,7 +41,7 @@ class AmbiguousValues(Exception):
 
 
 def encode(value: Any) -> bytes:
-    """Equal bytes for equal JSON values."""
+    """Encodes a JSON value so that equal values give equal bytes."""
     return repr(canonical(value)).encode()
 
 
@@ -52,7 +49,7 @@ INITIAL: Final = encode(None)
 
 
 def steps(operations: Iterable[Operation]) -> list[Step]:
-    """The steps of a history in the order of their invocations."""
+    """Returns the steps of a history in the order of their invocations."""
     certain: list[Step] = []
     unknown: list[Step] = []
     sessions = _Sessions()
@@ -71,11 +68,11 @@ def steps(operations: Iterable[Operation]) -> list[Step]:
 class _Sessions:
     def __init__(self) -> None:
         self._open: dict[int, int] = {}
-        """Process -> its session."""
+        """Maps each process to its session."""
         self._count = 0
 
     def of(self, operation: Operation) -> int:
-        """The session that an operation belongs to; operations come in the order of their invocations."""
+        """Returns the session that an operation belongs to; operations come in the order of their invocations."""
         session = self._open.setdefault(operation.process, self._count)
         self._count += session == self._count
         if operation.outcome is EventType.INFO:
@@ -102,8 +99,7 @@ def _step(operation: Operation, session: int) -> Step | None:
 
 
 def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
-    """The unknown writes whose values are read, also by each other. A value that two writes may have written makes the
-    history ambiguous, which `writers` detects."""
+    """Returns the indeterminate writes whose values were read, directly or transitively."""
     writes: dict[tuple[str | None, bytes | None], list[Step]] = {}
     for step in unknown:
         writes.setdefault((step.key, step.writes), []).append(step)
@@ -118,7 +114,7 @@ def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
 
 
 def writers(all_steps: Sequence[Step]) -> dict[KeyedValue, int]:
-    """(key, value) -> the position of the step that wrote it. Raises AmbiguousValues."""
+    """Maps each (key, value) to the position of its write. Raises AmbiguousValues for duplicates."""
     found: dict[KeyedValue, int] = {}
     for position, step in enumerate(all_steps):
         if step.writes is None:
@@ -129,7 +125,7 @@ def writers(all_steps: Sequence[Step]) -> dict[KeyedValue, int]:
 
 
 def describe(operation: Operation) -> str:
-    """An operation in words: who did what, when. A single object has no name."""
+    """Describes an operation with its process, key and time."""
     event = operation.completion if operation.outcome is EventType.OK else operation.invoke
     assert event is not None
     at = f"at {event.time / 1e9:.3f} s"

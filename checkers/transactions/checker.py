@@ -1,4 +1,4 @@
-"""The checkers: list-append and rw-register, judged by a promised consistency model."""
+"""The list-append and rw-register checkers."""
 
 from __future__ import annotations
 
@@ -40,16 +40,17 @@ Versions: TypeAlias = Lists | Registers
 
 @dataclass(frozen=True)
 class ListAppend:
-    """Transactions of `["append", key, element]` and `["r", key, null]`, every element of a key different.
+    """Checks transactions of `["append", key, element]` and `["r", key, null]` steps.
 
-    `promised`: the consistency model that must hold (models.py lists them). Anomalies that do not rule it out are in
-    the result's details, under `beside`."""
+    Elements must be unique per key. `promised` is the expected isolation level. Anomalies that it allows are reported
+    in `details["beside"]`.
+    """
 
     promised: str = "strict-serializable"
     name: str = "list-append"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel for other operations, ValueError for an unknown model."""
+        """Checks the history. Raises NotOfModel for unsupported operations and ValueError for an unknown level."""
         promised = canonical_model(self.promised)
         table = tabulate(recording.history.operations, "append")
         lists = Lists(table)
@@ -69,10 +70,11 @@ class ListAppend:
 
 @dataclass(frozen=True)
 class RwRegister:
-    """Transactions of `["w", key, value]` and `["r", key, null]`, every value of a key different and none null.
+    """Checks transactions of `["w", key, value]` and `["r", key, null]` steps.
 
-    `sequential_keys`, `linearizable_keys`: False ignores what process order and real time imply about the order of
-    versions. An order inferred from them never counts against a model that permits the opposite (registers.py)."""
+    Values must be unique per key and not null. Setting `sequential_keys` or `linearizable_keys` to False disables
+    inferring version order from process order or real time; a level that includes that order is then not proven.
+    """
 
     promised: str = "strict-serializable"
     sequential_keys: bool | None = None
@@ -80,13 +82,13 @@ class RwRegister:
     name: str = "rw-register"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel for other operations, ValueError for an unknown model."""
+        """Checks the history. Raises NotOfModel for unsupported operations and ValueError for an unknown level."""
         promised = canonical_model(self.promised)
         table = tabulate(recording.history.operations, "w")
         registers = Registers(table)
         reason = _written_twice(table, registers.writers, "written")
         if registers.null_written is not None:
-            reason = "null is written, which looks like the initial state"
+            reason = "null is written, which cannot be distinguished from the initial state"
         if reason is not None:
             return _unknown(self.name, table, promised, reason)
         budget.spend()
@@ -114,7 +116,7 @@ def _written_twice(table: Table, writers: Writers, verb: str) -> str | None:
     _, key, value = table.steps[writers.twice[0]]
     first, second = (table.operations[table.txn[step]].invoked for step in writers.twice)
     shown = msgspec.json.encode([key, value]).decode()[:100]
-    return f"[key, value] {shown} is {verb} twice (events {first} and {second}), so that reads do not show by whom"
+    return f"[key, value] {shown} is {verb} twice (events {first} and {second}), so reads cannot identify the writer"
 
 
 def _unknown(name: str, table: Table, promised: str, reason: str) -> Result:
@@ -123,12 +125,12 @@ def _unknown(name: str, table: Table, promised: str, reason: str) -> Result:
         verdict=Verdict.UNKNOWN,
         reason=reason,
         operations=table.size,
-        details={"promised": promised, "promise": _promise(promised)},
+        details={"promised": promised, "promise": _describe_guarantee(promised)},
     )
 
 
-def _promise(model: str) -> str:
-    return f"Transactions are {model}." if model.endswith("serializable") else f"Transactions keep {model}."
+def _describe_guarantee(model: str) -> str:
+    return f"Transactions are {model}." if model.endswith("serializable") else f"Transactions satisfy {model}."
 
 
 def _result(
@@ -144,30 +146,32 @@ def _result(
 ) -> Result:
     """Builds the result. If the graph allows the level, this also proves it, unless `gap` gives a reason not to."""
     counts = {found.kind: found.count for found in findings} | circles.count
-    told = [anomaly for found in findings for anomaly in found.told]
-    told += [explain(each, versions.table, because) for group in circles.told.values() for each in group]
-    broken = [anomaly for anomaly in told if promised in ruled_out([anomaly.kind])]
-    beside = [anomaly for anomaly in told if promised not in ruled_out([anomaly.kind])]
-    unsure = sorted(kind for kind in circles.unsure if promised in ruled_out([kind]))
-    reasons = [_gave_up(unsure)] * bool(unsure) + [_open(promised, each) for each in left_open(promised, counts)]
-    if not (broken or reasons or gap):
+    anomalies = [anomaly for found in findings for anomaly in found.told]
+    anomalies += [explain(each, versions.table, because) for group in circles.told.values() for each in group]
+    violations = [anomaly for anomaly in anomalies if promised in ruled_out([anomaly.kind])]
+    allowed = [anomaly for anomaly in anomalies if promised not in ruled_out([anomaly.kind])]
+    undecided = sorted(kind for kind in circles.unsure if promised in ruled_out([kind]))
+    reasons = [_search_limit_reason(undecided)] * bool(undecided) + [
+        _undecided_reason(promised, each) for each in left_open(promised, counts)
+    ]
+    if not (violations or reasons or gap):
         counterexample, gap = prove(promised, versions, {*counts, *circles.unsure}, budget)
         if counterexample is not None:
-            broken.append(counterexample)
+            violations.append(counterexample)
             counts[counterexample.kind] = 1
-    verdict = Verdict.INVALID if broken else Verdict.UNKNOWN if reasons else Verdict.VALID
+    verdict = Verdict.INVALID if violations else Verdict.UNKNOWN if reasons else Verdict.VALID
     unproven = verdict is Verdict.VALID and gap is not None
     method = f"{NOT_PROVEN}: {gap}; checked" if unproven else "dependency graph and version orders, checked"
     return Result(
         checker=name,
         verdict=verdict,
-        anomalies=broken,
+        anomalies=violations,
         reason="; ".join(reasons) if verdict is Verdict.UNKNOWN else None,
-        algorithm=f"{method} against {promised}{_allowed(counts)}",
+        algorithm=f"{method} against {promised}{_summarize_anomalies(counts)}",
         operations=versions.table.size,
         details={
             "promised": promised,
-            "promise": _promise(promised),
+            "promise": _describe_guarantee(promised),
             "proven": verdict is not Verdict.UNKNOWN and not unproven,
             "anomalies": counts,
             "ruled_out": sorted(ruled_out(counts)),
@@ -176,7 +180,7 @@ def _result(
             "orders_of_versions": list(orders),
             "transactions": _outcomes(versions.table),
             "unknown_that_happened": int((versions.happened & (versions.table.outcome == INFO)).sum()),
-            "beside": [msgspec.to_builtins(anomaly) for anomaly in beside],
+            "beside": [msgspec.to_builtins(anomaly) for anomaly in allowed],
         },
     )
 
@@ -186,15 +190,15 @@ def _outcomes(table: Table) -> dict[str, int]:
     return {"ok": counts[OK], "fail": counts[FAIL], "info": counts[INFO]}
 
 
-def _allowed(counts: Mapping[str, int]) -> str:
-    """What was found, and which models it rules out, whatever was promised."""
+def _summarize_anomalies(counts: Mapping[str, int]) -> str:
+    """Summarizes the anomalies found and the weakest levels that they rule out."""
     models = weakest(ruled_out(counts))
     return f" ({', '.join(counts)} found, which rules out {', '.join(sorted(models))})" if models else ""
 
 
-def _open(promised: str, kind: str) -> str:
-    return f"{kind} was found, and {promised} forbids some of that kind: which, is not decided"
+def _undecided_reason(promised: str, kind: str) -> str:
+    return f"{kind} was found, and {promised} forbids only some such cycles, which are not distinguished"
 
 
-def _gave_up(kinds: Sequence[str]) -> str:
-    return f"the search for {', '.join(kinds)} was given up before it had tried everything"
+def _search_limit_reason(kinds: Sequence[str]) -> str:
+    return f"the search for {', '.join(kinds)} reached its limit"

@@ -1,25 +1,25 @@
-"""Circles of dependencies: which kinds there are, and for each the shortest.
+"""Finds the shortest dependency cycle of each kind.
 
-| kind | a circle of |
+| kind | edges |
 |---|---|
-| G0 | ww |
-| G1c | ww and wr, at least one wr; or ww alone, if one leads out of an unknown transaction |
-| G-single | ww, wr, and exactly one rw; or none, if the order of versions is known by G-single alone |
-| G-nonadjacent | ww, wr, and several rw, none of which follows another |
-| G2-item | ww, wr, and several rw |
+| G0 | ww only |
+| G1c | ww and at least one wr; or ww only, if one leaves an indeterminate transaction |
+| G-single | ww, wr and exactly one rw; or no rw, if a version order was inferred by excluding G-single |
+| G-nonadjacent | ww, wr and several rw, no two of them adjacent |
+| G2-item | ww, wr and several rw |
 
-G-single without an rw is about registers: that one version came before another is often known only as the opposite
-would be a G-single (registers.py). Whoever allows those allows a circle with such a ww too, whatever else is in it.
+A register's version order is often known only because the opposite order would be a G-single (registers.py). A level
+that allows G-single therefore allows any cycle through such a ww edge.
 
-Each also with process order (-process) and with real-time order (-realtime). They are looked for in this order, from
-the worst on, in the strongly connected components of the edges that the kind allows; a component that holds a circle
-which is an example of the kind already is left out. So every circle of a component is of the kind looked for, except
-for G-single, where each rw must be tried: is there a way back without another one? That search has a patience, and says
-when it gave up. A G-nonadjacent lies in a component of the graph of (transaction, whether an rw led here); it may pass
-a transaction twice (Cerone and Gotsman, "Analysing Snapshot Isolation", theorem 9, is about such walks).
+Each kind also has a -process and a -realtime variant. Kinds are searched from most to least severe, in the strongly
+connected components of the edges that the kind allows. A component is skipped if it already contains a special case of
+the kind, so any cycle in the remaining components has the wanted kind. G-single is the exception: each rw edge is
+tested for a return path without another rw, up to an edge limit. G-nonadjacent is searched in the product graph of
+(transaction, entered by rw) and may visit a transaction twice (Cerone and Gotsman, "Analysing Snapshot Isolation",
+theorem 9).
 
-Real-time order holds process order, so one graph with real time finds every transaction that is in any circle. In a
-history that is right there is none, and nothing else is done.
+Real-time order contains process order, so one pass over the graph with real-time edges finds every transaction on any
+cycle. A strictly serializable history needs only that pass.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ from raftstorm.checkers.transactions.table import Bools, Integers, Table
 KINDS: Final = ("G0", "G1c", "G-single", "G-nonadjacent", "G2-item")
 ORDERS: Final = {"": 0, PROCESS: PROCESS_ORDER, REALTIME: REALTIME_ORDER}
 SEEN: Final = WR | WW_OF_UNKNOWN
-"""What holds only if the values that were read had been committed."""
+"""Relations that hold only if the values read were committed."""
 _RWS: Final = RW | RW_BY_READS
 RWS: Final = {"": _RWS, PROCESS: _RWS | RW_BY_PROCESS, REALTIME: _RWS | RW_BY_PROCESS | RW_BY_REALTIME}
 WWS: Final = {"": WW_BY_READS, PROCESS: WW_BY_READS | WW_BY_PROCESS, REALTIME: WW_BY_ANY}
@@ -69,18 +69,18 @@ OF_FORM: Final = {
     PROCESS: PROCESS_ORDER | RW_BY_PROCESS | WW_BY_PROCESS,
     REALTIME: REALTIME_ORDER | RW_BY_REALTIME | WW_BY_REALTIME,
 }
-"""Relations of which every cycle of this kind has at least one."""
+"""A cycle has the suffix if it contains one of these relations."""
 LONG: Final = 3_000
-"""The number of edges from which compiling is worth it."""
+"""The number of edges above which the compiled loops are faster."""
 PATIENCE: Final = 20_000_000
-"""The most edges that one search examines, and all searches for a G-single together."""
+"""The maximum number of edges examined by one search, or by all G-single searches together."""
 MOST_PARTS: Final = 2_000
-"""The most components in which a G-single is searched for."""
+"""The maximum number of components searched for a G-single."""
 
 
 @dataclass(frozen=True)
 class Circle:
-    """relations[i] leads from txns[i] to the next one, the last to the first."""
+    """A cycle in which relations[i] leads from txns[i] to the next transaction."""
 
     txns: Sequence[int]
     relations: Sequence[int]
@@ -88,8 +88,7 @@ class Circle:
 
 @dataclass
 class Circles:
-    """`count`: kind -> the number of components with such a cycle. `unsure`: kinds that may be present but were not
-    found."""
+    """The cycles found. `count` counts components per kind; `unsure` lists kinds whose search was incomplete."""
 
     count: dict[str, int] = field(default_factory=dict)
     told: dict[str, list[Circle]] = field(default_factory=dict)
@@ -97,7 +96,7 @@ class Circles:
 
 
 def find(edges: Edges, table: Table, happened: Bools, budget: Budget) -> Circles:
-    """`edges`: the dependencies between the transactions that happened."""
+    """Finds cycles, given the dependencies between the committed transactions."""
     txns, members = table.size, np.flatnonzero(happened)
     sources, targets, relations = edges.done()
     whole = Edges(edges.nodes)
@@ -109,17 +108,17 @@ def find(edges: Edges, table: Table, happened: Bools, budget: Budget) -> Circles
     if not len(members):
         return Circles()
     budget.spend()
-    return _search(_within(edges.nodes, (sources, targets, relations), labels, table, members), budget)
+    return _search(_cyclic_subgraph(edges.nodes, (sources, targets, relations), labels, table, members), budget)
 
 
-def _within(
+def _cyclic_subgraph(
     nodes: int,
     edges: tuple[Integers, Integers, loops.Relations],
     labels: Integers,
     table: Table,
     members: Integers,
 ) -> Graph:
-    """The graph of the transactions in cycles, including process and real-time order."""
+    """Builds the subgraph of transactions on cycles, with process and real-time edges."""
     sources, targets, relations = edges
     kept = labels[sources] == labels[targets]
     found = Edges(nodes)
@@ -139,17 +138,17 @@ def _search(graph: Graph, budget: Budget) -> Circles:
             continue
         for kind in KINDS:
             if budget.seconds_left() <= 0:
-                # What was found stands; of what was not looked for nothing is known.
+                # Keep the cycles found so far, and mark the remaining kinds as undecided.
                 found.unsure.add(f"{kind}{form}")
                 continue
-            circles, places, sure = search.kind(kind, form, examples)
-            # After a search that was given up, a worse circle than the one looked for may turn up.
-            name = classify(circles[0]) if circles else f"{kind}{form}"
-            examples += [(name, place) for place in places]
-            if places:
-                found.count[name] = len(places)
-                found.told[name] = circles
-            if not sure:
+            cycles, representatives, complete = search.kind(kind, form, examples)
+            # If an earlier search was incomplete, this one may find a more severe kind.
+            name = classify(cycles[0]) if cycles else f"{kind}{form}"
+            examples += [(name, place) for place in representatives]
+            if representatives:
+                found.count[name] = len(representatives)
+                found.told[name] = cycles
+            if not complete:
                 found.unsure.add(f"{kind}{form}")
     return found
 
@@ -166,7 +165,7 @@ class _Search:
         self._stamp = 0
 
     def kind(self, kind: str, form: str, examples: Sequence[tuple[str, int]]) -> tuple[list[Circle], list[int], bool]:
-        """Cycles to describe, a transaction of each component that has one, and whether these are certainly all."""
+        """Returns example cycles, one transaction per affected component, and whether the search was complete."""
         graph, order = self._graph, ORDERS[form]
         path = {"G0": WW, "G1c": WW | SEEN}.get(kind, WW | SEEN | WWS[form]) | order
         mask = path if kind in ("G0", "G1c") else path | RWS[form]
@@ -181,16 +180,16 @@ class _Search:
             states = 2 * graph.targets[starts] + 1
             starts = starts[labels[states] == labels[2 * graph.sources[starts]]]
         parts = plain[graph.sources[starts]]
-        places = graph.sources[starts[np.unique(parts, return_index=True)[1]]].tolist()
-        chosen = _fewest(parts)
-        circles = (
+        representatives = graph.sources[starts[np.unique(parts, return_index=True)[1]]].tolist()
+        chosen = _smallest_components(parts)
+        cycles = (
             self._shortest(starts[parts == part], mask, labels, self._flat, kind == "G-nonadjacent")[0]
             for part in chosen
         )
-        return sorted((each for each in circles if each), key=lambda circle: len(circle.txns)), places, True
+        return sorted((each for each in cycles if each), key=lambda cycle: len(cycle.txns)), representatives, True
 
     def _starts(self, kind: str, form: str, mask: int, plain: Integers, done: Sequence[int]) -> Integers:
-        """Edges within components, each of a kind without which there is no circle of the kind looked for."""
+        """Returns the edges of which every cycle of this kind contains at least one."""
         graph = self._graph
         needed = ORDERS[form] or {"G0": WW, "G1c": SEEN}.get(kind, 0)
         if kind not in ("G0", "G1c"):
@@ -201,23 +200,23 @@ class _Search:
         return starts[~np.isin(plain[graph.sources[starts]], done)]
 
     def _singles(self, path: int, plain: Integers, starts: Integers) -> tuple[list[Circle], list[int], bool]:
-        """rw edges, and ww that rest on an order, from whose end a way of `path` leads back to their beginning."""
+        """Finds rw edges, and inferred ww edges, that a path of the relations in `path` closes into a cycle."""
         graph = self._graph
         inner = graph.components(path)
         level = _levels(graph, path, inner)
         starts = starts[level[graph.targets[starts]] <= level[graph.sources[starts]]]
-        # Of circles that are equally short, the one with an rw: what somebody read too late is easier to see.
+        # Among cycles of equal length, prefer one with an rw edge: a stale read is easier to understand.
         starts = starts[np.argsort(graph.relations[starts] & ANY_RW == 0, kind="stable")]
         parts = plain[graph.sources[starts]]
         labels = np.repeat(plain, 2)
-        circles: list[Circle] = []
-        chosen, patience, sure = np.unique(parts), PATIENCE, True
+        cycles: list[Circle] = []
+        chosen, edge_budget, complete = np.unique(parts), PATIENCE, True
         for part in chosen[:MOST_PARTS].tolist():
-            circle, patience = self._shortest(starts[parts == part], path, labels, level, False, patience)
-            circles += [circle] if circle else []
-            sure &= circle is not None or patience > 0
-        circles.sort(key=lambda circle: len(circle.txns))
-        return circles[:MOST_TOLD], [circle.txns[0] for circle in circles], sure and len(chosen) <= MOST_PARTS
+            cycle, edge_budget = self._shortest(starts[parts == part], path, labels, level, False, edge_budget)
+            cycles += [cycle] if cycle else []
+            complete &= cycle is not None or edge_budget > 0
+        cycles.sort(key=lambda cycle: len(cycle.txns))
+        return cycles[:MOST_TOLD], [cycle.txns[0] for cycle in cycles], complete and len(chosen) <= MOST_PARTS
 
     def _shortest(
         self,
@@ -226,19 +225,19 @@ class _Search:
         labels: Integers,
         level: Integers,
         alternate: bool,
-        patience: int = PATIENCE,
+        edge_budget: int = PATIENCE,
     ) -> tuple[Circle | None, int]:
-        """The shortest circle through any of the start edges, and what is left of the patience."""
-        chosen, closing, relation, left = self._nearest(starts, mask, labels, level, alternate, patience)
+        """Returns the shortest cycle through any start edge, and the remaining edge budget."""
+        chosen, closing, relation, left = self._nearest(starts, mask, labels, level, alternate, edge_budget)
         if chosen < 0:
             return None, left
-        # The marks are those of the last search; the chosen start's are wanted.
+        # Repeat the search from the chosen edge, because later searches overwrote its parent pointers.
         again = starts[chosen : chosen + 1]
         _, closing, relation, _ = self._nearest(again, mask, labels, level, alternate, PATIENCE)
-        return self._circle(int(self._graph.sources[again[0]]), closing, relation), left
+        return self._trace_cycle(int(self._graph.sources[again[0]]), closing, relation), left
 
     def _nearest(
-        self, starts: Integers, mask: int, labels: Integers, level: Integers, alternate: bool, patience: int
+        self, starts: Integers, mask: int, labels: Integers, level: Integers, alternate: bool, edge_budget: int
     ) -> tuple[int, int, int, int]:
         graph = self._graph
         nearest = loops.nearest
@@ -246,7 +245,7 @@ class _Search:
             from raftstorm.checkers.transactions import kernels
 
             nearest = kernels.nearest
-        answer = nearest(
+        result = nearest(
             graph.offsets,
             graph.targets,
             graph.relations,
@@ -258,7 +257,7 @@ class _Search:
             mask,
             ANY_RW,
             alternate,
-            patience,
+            edge_budget,
             self._stamp,
             self._seen,
             self._parent,
@@ -266,9 +265,9 @@ class _Search:
             self._depth,
         )
         self._stamp += len(starts)
-        return answer
+        return result
 
-    def _circle(self, source: int, closing: int, relation: int) -> Circle:
+    def _trace_cycle(self, source: int, closing: int, relation: int) -> Circle:
         txns, relations, state = [], [], closing
         while state != 2 * source:
             if state >> 1 < self._graph.txns:
@@ -278,28 +277,28 @@ class _Search:
         return Circle([source, *reversed(txns)], [int(relation), *reversed(relations)])
 
 
-def _fewest(parts: Integers) -> list[int]:
-    """The parts with the fewest start edges, as many as will be described."""
+def _smallest_components(parts: Integers) -> list[int]:
+    """Selects the components with the fewest start edges, up to the number that will be described."""
     names, counts = np.unique(parts, return_counts=True)
     chosen: list[int] = names[np.argsort(counts, kind="stable")][:MOST_TOLD].tolist()
     return chosen
 
 
 def _alternating(graph: Graph, mask: int) -> Integers:
-    """The component of each state (twice a node, plus one after an rw) where no rw follows an rw."""
+    """Labels the components of the graph without adjacent rw edges. A state is 2 * node, plus 1 after an rw."""
     usable = np.flatnonzero(graph.relations & mask)
     sources, targets = graph.sources[usable], graph.targets[usable]
     rw = graph.relations[usable] & ANY_RW > 0
     between = sources >= graph.txns
-    # Leaving a node between transactions is no step: the state stays what it was.
-    calm, turn, on = ~between & ~rw, ~between & rw, between
-    begin = [2 * sources[calm], 2 * sources[calm] + 1, 2 * sources[turn], 2 * sources[on], 2 * sources[on] + 1]
-    end = [2 * targets[calm], 2 * targets[calm], 2 * targets[turn] + 1, 2 * targets[on], 2 * targets[on] + 1]
+    # Leaving an auxiliary node does not change the state.
+    non_rw, turn, on = ~between & ~rw, ~between & rw, between
+    begin = [2 * sources[non_rw], 2 * sources[non_rw] + 1, 2 * sources[turn], 2 * sources[on], 2 * sources[on] + 1]
+    end = [2 * targets[non_rw], 2 * targets[non_rw], 2 * targets[turn] + 1, 2 * targets[on], 2 * targets[on] + 1]
     return components(2 * graph.nodes, np.concatenate(begin), np.concatenate(end))
 
 
 def _levels(graph: Graph, mask: int, labels: Integers) -> Integers:
-    """A level for each node, the same within a component, that never goes down along an edge of `mask`."""
+    """Assigns each node a level that is constant within a component and never decreases along an edge in `mask`."""
     usable = np.flatnonzero(graph.relations & mask)
     sources, targets = labels[graph.sources[usable]], labels[graph.targets[usable]]
     outside = sources != targets
@@ -315,10 +314,10 @@ def _levels(graph: Graph, mask: int, labels: Integers) -> Integers:
     return levels(offsets, targets[order], np.bincount(targets, minlength=count).astype(np.int64))[labels]
 
 
-def classify(circle: Circle) -> str:
-    """The kind of a cycle by its relations, according to the table above."""
-    rws = [bool(relation & ANY_RW) for relation in circle.relations]
-    kinds = set(circle.relations)
+def classify(cycle: Circle) -> str:
+    """Names a cycle according to the table in the module docstring."""
+    rws = [bool(relation & ANY_RW) for relation in cycle.relations]
+    kinds = set(cycle.relations)
     if sum(rws) > 1:
         adjacent = any(one and other for one, other in _around(rws))
         base = "G2-item" if adjacent else "G-nonadjacent"

@@ -1,4 +1,4 @@
-"""Cycles as anomalies: edge by edge in words, and as nodes and edges for drawings."""
+"""Turns a dependency cycle into an anomaly, with text for each edge and data for drawing it."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 @dataclass(frozen=True)
 class Reason:
-    """Why one transaction comes before another: A and B in the text. `shown_by`: the other transactions in the text, C
-    and D. Readers of the text must find everything that it mentions among the operations."""
+    """Explains why transaction A precedes B. `shown_by` lists the other transactions in the text (C and D)."""
 
     key: str | None
     text: str
@@ -27,39 +26,43 @@ class Reason:
 
 
 Because: TypeAlias = Callable[[int, int, int], Reason]
-"""(before, after, relation) -> the reason, for edges that are about a key."""
+"""A function that explains the edge (before, after, relation)."""
 
 
-def explain(circle: Circle, table: Table, because: Because) -> Anomaly:
-    """Transactions are T1, T2, ... from the earliest on; those that only prove an order follow those of the cycle."""
-    circle = _turned(circle)
-    ends = list(zip(circle.txns, [*circle.txns[1:], circle.txns[0]], circle.relations, strict=True))
+def explain(cycle: Circle, table: Table, because: Because) -> Anomaly:
+    """Describes a cycle. Its transactions are named T1, T2, ... from the earliest, followed by supporting ones."""
+    cycle = _rotate(cycle)
+    ends = list(zip(cycle.txns, [*cycle.txns[1:], cycle.txns[0]], cycle.relations, strict=True))
     reasons = [_reason(table, because, *edge) for edge in ends]
     shown_by = [txn for reason in reasons for txn in reason.shown_by]
-    names = {txn: f"T{number}" for number, txn in enumerate(dict.fromkeys([*circle.txns, *shown_by]), 1)}
+    names = {txn: f"T{number}" for number, txn in enumerate(dict.fromkeys([*cycle.txns, *shown_by]), 1)}
     operations = [table.operations[txn] for txn in names]
     edges = [_edge(names, *edge, reason) for edge, reason in zip(ends, reasons, strict=True)]
     keys = {reason.key for reason in reasons} - {None}
-    inside = len(set(circle.txns))
+    cycle_length = len(set(cycle.txns))
     return Anomaly(
-        kind=classify(circle),
+        kind=classify(cycle),
         text=f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself. {words.cast(operations)}",
         operations=sorted(operation.invoked for operation in operations),
         key=keys.pop() if len(keys) == 1 else None,
-        details={"nodes": nodes(operations)[:inside], "edges": edges, "shown_by": nodes(operations)[inside:]},
+        details={
+            "nodes": nodes(operations)[:cycle_length],
+            "edges": edges,
+            "shown_by": nodes(operations)[cycle_length:],
+        },
     )
 
 
-def _turned(circle: Circle) -> Circle:
-    """The same cycle from its earliest transaction on."""
-    at = circle.txns.index(min(circle.txns))
-    return Circle([*circle.txns[at:], *circle.txns[:at]], [*circle.relations[at:], *circle.relations[:at]])
+def _rotate(cycle: Circle) -> Circle:
+    """Rotates a cycle to start at its earliest transaction."""
+    at = cycle.txns.index(min(cycle.txns))
+    return Circle([*cycle.txns[at:], *cycle.txns[:at]], [*cycle.relations[at:], *cycle.relations[:at]])
 
 
 def _reason(table: Table, because: Because, before: int, after: int, relation: int) -> Reason:
     one, other = table.operations[before], table.operations[after]
     if relation == PROCESS_ORDER:
-        return Reason(None, f"process {one.process} had done {A} before it began {B}")
+        return Reason(None, f"process {one.process} completed {A} before it began {B}")
     if relation == REALTIME_ORDER:
         return Reason(None, f"{A} had returned {_at(one, returned=True)} before {B} was invoked {_at(other)}")
     return because(before, after, relation)

@@ -1,4 +1,4 @@
-"""Problems of single transactions and versions, apart from cycles: how many there are, and the first few in words."""
+"""Counts anomalies that are not cycles, and describes the first few of each kind."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstorm.checkers.transactions.table import Table
 from raftstorm.checkers.verdict import Anomaly
 
 MOST_TOLD: Final = 8
-"""How many anomalies of one kind are described in words."""
+"""The maximum number of anomalies described per kind."""
 
 
 @dataclass(frozen=True)
@@ -23,14 +23,13 @@ class Finding:
     told: Sequence[Anomaly]
 
 
-def finding(kind: str, count: int, told: Iterable[Anomaly]) -> list[Finding]:
-    """A list with one finding, or an empty one if the count is 0. Only as many of `told` are generated as are
-    described."""
-    return [Finding(kind, count, list(islice(told, MOST_TOLD)))] if count else []
+def finding(kind: str, count: int, examples: Iterable[Anomaly]) -> list[Finding]:
+    """Returns a list with one Finding, or an empty list if the count is 0. Examples are consumed lazily."""
+    return [Finding(kind, count, list(islice(examples, MOST_TOLD)))] if count else []
 
 
 def tell(table: Table, kind: str, txns: Iterable[int], text: str, key: Any = None) -> Anomaly:
-    """`text` calls the transactions T1, T2, ... in the given order."""
+    """Builds an anomaly whose `text` refers to the given transactions as T1, T2, and so on."""
     operations = [table.operations[txn] for txn in txns]
     return Anomaly(
         kind=kind,
@@ -42,7 +41,7 @@ def tell(table: Table, kind: str, txns: Iterable[int], text: str, key: Any = Non
 
 
 def nodes(operations: Sequence[Operation]) -> list[dict[str, Any]]:
-    """The transactions of an anomaly, for drawings."""
+    """Returns the transactions of an anomaly as nodes for the report's drawing."""
     return [
         {
             "name": f"T{number}",

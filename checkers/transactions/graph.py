@@ -1,23 +1,20 @@
-"""The graph of dependencies: which transaction must come before which, and why.
+"""The dependency graph between transactions.
 
-| relation | from, to |
-|---|---|
-| ww | who wrote a version, who wrote a later one of the same key |
-| wr | who wrote a version, who read it |
-| rw | who read a version, who wrote a later one of the same key |
-| process | what a process did, what it did afterwards |
-| realtime | what had returned, what was invoked only then |
+| relation | source | target |
+|---|---|---|
+| ww | the writer of a version | the writer of a later version |
+| wr | the writer of a version | a reader of it |
+| rw | a reader of a version | the writer of a later version |
+| process | a transaction | a later one of the same process |
+| realtime | a transaction | one invoked after it returned |
 
-Where the order of two versions is known by what else was read, by process or by real-time order alone (registers.py),
-the ww and rw that rest on it have relations of their own, and count only where that does. So has a ww that leads out of
-an unknown transaction: that it happened is known only as somebody read it, which proves nothing where what was aborted
-may be read.
+ww and rw edges that depend on an inferred version order (registers.py) have separate relations, so that they count only
+at levels that justify the inference. So does a ww edge from an indeterminate transaction: its commit is known only from
+a read, which proves nothing at a level that allows aborted reads.
 
-**Relations of many to many stay linear.** "Everything that had returned by then comes before everything that was
-invoked after" has a square of edges. A node between transactions stands for the "by then": what had returned has an
-edge to it, and it has edges to what was invoked after and to the next such moment. Entering such a node is a step and
-leaving it is none, so that the shortest circles are those of the whole relation, not of a reduction of it. This is
-exact: a moment lies where the first invocation follows a return, by event index.
+Many-to-many relations such as real-time order would need a quadratic number of edges, so they pass through auxiliary
+nodes. For real time there is one wherever an invocation follows a return. Entering an auxiliary node counts as a step
+and leaving it does not, so shortest cycles are those of the full relation.
 """
 
 from __future__ import annotations
@@ -62,13 +59,13 @@ NAMES: Final = {
     WW_OF_UNKNOWN: "ww",
 }
 _FEW: Final = 4
-"""A node between pays where the pairs are more than so many times its edges."""
+"""An auxiliary node is used if it reduces the number of edges by more than this factor."""
 _MUTUAL: Final = 8
 
 
 @dataclass
 class Edges:
-    """Edges as they are collected. `nodes` counts transactions and what stands between them so far."""
+    """Collects edges. `nodes` counts the transactions and the auxiliary nodes created so far."""
 
     nodes: int
     _sources: list[Integers] = field(default_factory=list)
@@ -82,10 +79,11 @@ class Edges:
         self._relations.append(np.full(int(other.sum()), relation, np.uint16))
 
     def add_all(self, a_group: Integers, a: Integers, b_group: Integers, b: Integers, relation: int) -> None:
-        """From every `a` of a group to every `b` of the same group other than itself. Groups are small numbers.
+        """Adds an edge from every `a` to every other `b` of the same group. Groups are small integers.
 
-        Where one transaction is both, it cannot use the node between, which would lead back to itself. Its edges are
-        written out, but not for very many: a second one in the same group has lost the other's update already."""
+        A transaction on both sides cannot use the auxiliary node, which would create a self-loop. It gets explicit
+        edges, but only the first few per group do: two such transactions are already a lost update.
+        """
         if not len(a) or not len(b):
             return
         size = int(max(a_group.max(), b_group.max())) + 1
@@ -119,7 +117,7 @@ class Edges:
 
 
 def _rank(groups: Integers) -> Integers:
-    """How many of the same group come before each."""
+    """Returns each item's position within its group."""
     order = np.argsort(groups, kind="stable")
     begins = np.searchsorted(groups[order], groups[order])
     rank = np.empty(len(groups), np.int64)
@@ -128,59 +126,60 @@ def _rank(groups: Integers) -> Integers:
 
 
 def _pairs(a_group: Integers, a: Integers, b_group: Integers, b: Integers, groups: Bools) -> tuple[Integers, Integers]:
-    """All pairs of an `a` and a `b` of the same group, of the groups that are chosen."""
+    """Returns all (a, b) pairs within each selected group."""
     order = np.argsort(b_group, kind="stable")
-    mine = np.flatnonzero(groups[a_group])
-    begins = np.searchsorted(b_group[order], a_group[mine])
-    counts = np.searchsorted(b_group[order], a_group[mine], side="right") - begins
-    return np.repeat(a[mine], counts), b[order[spread(begins, counts)]]
+    selected = np.flatnonzero(groups[a_group])
+    begins = np.searchsorted(b_group[order], a_group[selected])
+    counts = np.searchsorted(b_group[order], a_group[selected], side="right") - begins
+    return np.repeat(a[selected], counts), b[order[spread(begins, counts)]]
 
 
 def spread(begins: Integers, counts: Integers) -> Integers:
-    """begins[0], begins[0] + 1, ... (counts[0] of them), begins[1], ..."""
+    """Concatenates the ranges from begins[i] to begins[i] + counts[i]."""
     ends = np.cumsum(counts)
     total = int(ends[-1]) if len(ends) else 0
-    places: Integers = np.arange(total) + np.repeat(begins - (ends - counts), counts)
-    return places
+    indexes: Integers = np.arange(total) + np.repeat(begins - (ends - counts), counts)
+    return indexes
 
 
 def add_process_order(edges: Edges, table: Table, members: Integers) -> None:
-    """`members`: transactions by invocation. What is not ok has no successor: its process was retired, or its answer
-    is still to come."""
+    """Adds process edges between `members`, which are sorted by invocation. An indeterminate transaction has no
+    successor.
+    """
     order = members[np.argsort(table.process[members], kind="stable")]
     if len(order) < 2:
         return
     before, after = order[:-1], order[1:]
     follows = (table.process[before] == table.process[after]) & (table.returned[before] < table.invoked[after])
-    place = edges.nodes + np.arange(len(before))
+    auxiliary = edges.nodes + np.arange(len(before))
     edges.nodes += len(before)
-    edges.add(before[follows], place[follows], PROCESS_ORDER)
-    edges.add(place[follows], after[follows], PROCESS_ORDER)
+    edges.add(before[follows], auxiliary[follows], PROCESS_ORDER)
+    edges.add(auxiliary[follows], after[follows], PROCESS_ORDER)
     on = follows[:-1] & follows[1:]
-    edges.add(place[:-1][on], place[1:][on], PROCESS_ORDER)
+    edges.add(auxiliary[:-1][on], auxiliary[1:][on], PROCESS_ORDER)
 
 
 def add_realtime_order(edges: Edges, table: Table, members: Integers) -> None:
-    """`members`: transactions by invocation."""
+    """Adds real-time edges between `members`, which are sorted by invocation."""
     invoked = table.invoked[members]
     definite = members[table.returned[members] < PENDING]
-    # What had returned comes before all members from the first one that was invoked afterwards.
+    # A transaction precedes every member from the first one invoked after it returned.
     successor = np.searchsorted(invoked, table.returned[definite])
-    some = successor < len(members)
-    moments = np.unique(successor[some])
+    has_successor = successor < len(members)
+    moments = np.unique(successor[has_successor])
     if not len(moments):
         return
-    place = edges.nodes + np.arange(len(moments))
+    auxiliary = edges.nodes + np.arange(len(moments))
     edges.nodes += len(moments)
-    edges.add(definite[some], place[np.searchsorted(moments, successor[some])], REALTIME_ORDER)
-    edges.add(place[:-1], place[1:], REALTIME_ORDER)
+    edges.add(definite[has_successor], auxiliary[np.searchsorted(moments, successor[has_successor])], REALTIME_ORDER)
+    edges.add(auxiliary[:-1], auxiliary[1:], REALTIME_ORDER)
     at = np.searchsorted(moments, np.arange(len(members)), side="right") - 1
-    edges.add(place[at[at >= 0]], members[at >= 0], REALTIME_ORDER)
+    edges.add(auxiliary[at[at >= 0]], members[at >= 0], REALTIME_ORDER)
 
 
 @dataclass(frozen=True)
 class Graph:
-    """Nodes 0 to txns - 1 are transactions; the rest stand between them."""
+    """A graph whose first `txns` nodes are transactions. The remaining nodes are auxiliary."""
 
     txns: int
     nodes: int
@@ -199,13 +198,13 @@ class Graph:
         return np.searchsorted(self.sources, np.arange(self.nodes + 1))
 
     def components(self, mask: int) -> Integers:
-        """The strongly connected component of each node, over edges of the kinds in `mask`."""
+        """Labels the strongly connected components formed by the relations in `mask`."""
         chosen = np.flatnonzero(self.relations & mask)
         return components(self.nodes, self.sources[chosen], self.targets[chosen])
 
 
 def components(nodes: int, sources: Integers, targets: Integers) -> Integers:
-    # scipy takes a fifth of a second to import, and is wanted only where there are edges.
+    # scipy takes a fifth of a second to import, so it is imported on first use.
     from scipy.sparse import coo_matrix
     from scipy.sparse.csgraph import connected_components
 
@@ -216,7 +215,7 @@ def components(nodes: int, sources: Integers, targets: Integers) -> Integers:
 
 
 def in_circles(labels: Integers, txns: int) -> Bools:
-    """Which transactions share their component with another transaction."""
+    """Marks the transactions that share a component with another transaction."""
     counts: Integers = np.bincount(labels[:txns], minlength=int(labels.max(initial=0)) + 1)
     shared: Bools = counts[labels[:txns]] > 1
     return shared

@@ -1,4 +1,4 @@
-"""The loops of loops.py, compiled."""
+"""Compiles the functions of loops.py with numba."""
 
 from __future__ import annotations
 

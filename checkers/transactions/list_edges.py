@@ -1,8 +1,7 @@
-"""List-append: dependencies between transactions, and each of them in words.
+"""Derives and explains the dependencies between list-append transactions.
 
-After Adya ("Weak Consistency", section 3.1): ww from the writer of a version to the writer of the next, wr from the
-writer of a version to who read it, rw from who read a version to the writer of the next. What is in no read follows the
-whole spine (lists.py).
+The edges are Adya's ww, wr and rw ("Weak Consistency", section 3.1). Appends that no read contains follow the key's
+longest read (lists.py).
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ def _add_orders(edges: Edges, lists: Lists) -> None:
 
 
 def _add_written(edges: Edges, lists: Lists, before: Integers, after: Integers) -> None:
-    """From who appended the one to who appended the other."""
+    """Adds ww edges between the transactions of two arrays of append steps."""
     txn = lists.table.txn
     unknown = lists.table.outcome[txn[before]] == INFO
     edges.add(txn[before[~unknown]], txn[after[~unknown]], WW)
@@ -65,25 +64,25 @@ def _add_late(edges: Edges, lists: Lists) -> None:
 
 
 def because(lists: Lists, before: int, after: int, relation: int) -> Reason:
-    """Why transaction `before`, A in the text, comes before transaction `after`, B in it."""
+    """Explains why transaction `before` (A in the text) precedes `after` (B)."""
     if relation in (WW, WW_OF_UNKNOWN):
-        return _because_written(lists, before, after)
+        return _explain_ww(lists, before, after)
     if relation == WR:
-        return _because_read(lists, before, after)
-    return _because_overwritten(lists, before, after)
+        return _explain_wr(lists, before, after)
+    return _explain_rw(lists, before, after)
 
 
-def _because_written(lists: Lists, before: int, after: int) -> Reason:
+def _explain_ww(lists: Lists, before: int, after: int) -> Reason:
     table, order = lists.table, lists.order
     for at in np.flatnonzero(table.txn[order] == after).tolist():
         earlier = order[at - 1] if at else NOWHERE
         if at and table.txn[earlier] == before and table.key[earlier] == table.key[order[at]]:
-            (key, old), (_, new) = _named(lists, earlier), _named(lists, order[at])
+            (key, old), (_, new) = _format_write(lists, earlier), _format_write(lists, order[at])
             read = lists.reader_of(order[at])
             text = f"{A} appended {old} to {key} before {B} appended {new}: {C} read {words.seen(lists.shown(read))}"
             return Reason(key, text, [int(lists.txn[read])])
     late = next(step for step in _late_of(lists, after) if _last(lists, step) == before)
-    key, value = _named(lists, late)
+    key, value = _format_write(lists, late)
     read = int(lists.longest[table.key[late]])
     shown = words.seen(lists.shown(read))
     return Reason(
@@ -104,27 +103,27 @@ def _last(lists: Lists, late: int) -> int:
     return int(table.txn[same[-1]]) if len(same) else NOWHERE
 
 
-def _because_read(lists: Lists, before: int, after: int) -> Reason:
+def _explain_wr(lists: Lists, before: int, after: int) -> Reason:
     table = lists.table
     reads = np.flatnonzero((lists.txn == after) & (lists.last_writer >= 0))
     read = next(read for read in reads.tolist() if table.txn[lists.last_writer[read]] == before)
-    key, value = _named(lists, lists.last_writer[read])
+    key, value = _format_write(lists, lists.last_writer[read])
     return Reason(key, f"{A} appended {value} to {key}, which {B} read as {words.seen(lists.shown(read))}")
 
 
-def _because_overwritten(lists: Lists, before: int, after: int) -> Reason:
+def _explain_rw(lists: Lists, before: int, after: int) -> Reason:
     table = lists.table
     late = {int(table.key[step]): step for step in _late_of(lists, after)}
     for read in np.flatnonzero((lists.txn == before) & lists.agrees).tolist():
         following = int(lists.following[read])
         step = following if following >= 0 else late.get(int(lists.key[read]), NOWHERE)
         if step >= 0 and table.txn[step] == after:
-            key, value = _named(lists, step)
+            key, value = _format_write(lists, step)
             shown = words.seen(lists.shown(read))
             return Reason(key, f"{A} read {key} as {shown}, without the {value} that {B} appended")
-    raise AssertionError("an edge that nothing explains")
+    raise AssertionError("no read justifies this rw edge")
 
 
-def _named(lists: Lists, step: int) -> tuple[str, str]:
+def _format_write(lists: Lists, step: int) -> tuple[str, str]:
     _, key, element = lists.table.steps[step]
     return words.name(key), words.value(element)

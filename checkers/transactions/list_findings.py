@@ -1,17 +1,17 @@
-"""List-append: anomalies that are no circles.
+"""Finds list-append anomalies other than cycles.
 
-| kind | what happened |
+| kind | meaning |
 |---|---|
-| duplicate-elements | a read shows an element twice |
-| garbage-read | a read shows an element that nobody appended |
-| incompatible-order | two reads of a key, neither of which is a beginning of the other |
-| G1a | a read shows what a transaction appended that certainly failed |
-| G1b | a read ends with an append that its transaction followed by another one: a state in the middle of it |
-| dirty-update | a transaction appended after what a failed one had appended |
-| internal, future-read | within.py |
+| duplicate-elements | a read contains an element twice |
+| garbage-read | a read contains an element that was never appended |
+| incompatible-order | neither of two reads is a prefix of the other, or a transaction's appends are reordered |
+| G1a | a read contains an append of a failed transaction |
+| G1b | a read ends in the middle of another transaction's appends |
+| dirty-update | a committed append follows that of a failed transaction |
+| internal, future-read | see within.py |
 | lost-update | two transactions read the same version of a key, and both appended to it |
 
-Whole arrays say where to look; what is found there is then looked at step by step.
+Vectorised tests select candidates, which are then examined step by step.
 """
 
 from __future__ import annotations
@@ -33,46 +33,48 @@ def find(lists: Lists) -> list[Finding]:
     repeated = lists.told_read[lists.repeated]
     garbage = np.flatnonzero(lists.told_writer < 0)
     return [
-        *_strange("duplicate-elements", lists, repeated, lists.repeated, "shows {element} twice"),
-        *_strange("garbage-read", lists, lists.told_read[garbage], garbage, "shows {element}, which nobody appended"),
+        *_unexpected_elements("duplicate-elements", lists, repeated, lists.repeated, "shows {element} twice"),
+        *_unexpected_elements(
+            "garbage-read", lists, lists.told_read[garbage], garbage, "shows {element}, which was never appended"
+        ),
         *_incompatible(lists),
         *_aborted(lists),
         *_intermediate(lists),
-        *_dirty(lists),
-        *_inside(lists),
-        *_lost(lists),
+        *_dirty_updates(lists),
+        *_internal_anomalies(lists),
+        *_lost_updates(lists),
     ]
 
 
-def _strange(kind: str, lists: Lists, reads: Integers, told: Integers, what: str) -> list[Finding]:
-    """Elements that should not be there; one anomaly for each."""
+def _unexpected_elements(kind: str, lists: Lists, reads: Integers, positions: Integers, what: str) -> list[Finding]:
+    """Reports one anomaly for each element that should not be in its list."""
 
-    def each() -> Iterator[Anomaly]:
-        for read, at in zip(reads.tolist(), told.tolist(), strict=True):
+    def examples() -> Iterator[Anomaly]:
+        for read, at in zip(reads.tolist(), positions.tolist(), strict=True):
             element = words.value(lists.shown(read)[lists.told_place[at]])
-            strange = what.replace("{element}", element)
-            text = f"T1 read {_key(lists, read)} as {words.seen(lists.shown(read))}, which {strange}"
+            problem = what.replace("{element}", element)
+            text = f"T1 read {_key(lists, read)} as {words.seen(lists.shown(read))}, which {problem}"
             yield tell(lists.table, kind, [lists.txn[read]], text, _raw_key(lists, read))
 
-    return finding(kind, len(reads), each())
+    return finding(kind, len(reads), examples())
 
 
 def _incompatible(lists: Lists) -> list[Finding]:
-    apart = np.flatnonzero(~lists.agrees)
+    divergent = np.flatnonzero(~lists.agrees)
 
-    def each() -> Iterator[Anomaly]:
-        for read in apart.tolist():
+    def examples() -> Iterator[Anomaly]:
+        for read in divergent.tolist():
             other = int(lists.longest[lists.key[read]])
             txns = list(dict.fromkeys([int(lists.txn[read]), int(lists.txn[other])]))
             text = (
                 f"T1 read {_key(lists, read)} as {words.seen(lists.shown(read))}, and T{len(txns)} as "
-                f"{words.seen(lists.shown(other))}: neither is a beginning of the other"
+                f"{words.seen(lists.shown(other))}: neither is a prefix of the other"
             )
             yield tell(lists.table, "incompatible-order", txns, text, _raw_key(lists, read))
 
     reordered = _reordered_appends(lists)
-    anomalies = chain(each(), (_describe_reordering(lists, *pair) for pair in reordered))
-    return finding("incompatible-order", len(apart) + len(reordered), anomalies)
+    anomalies = chain(examples(), (_describe_reordering(lists, *pair) for pair in reordered))
+    return finding("incompatible-order", len(divergent) + len(reordered), anomalies)
 
 
 def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
@@ -97,7 +99,7 @@ def _describe_reordering(lists: Lists, first: int, second: int) -> Anomaly:
 
 
 def _aborted(lists: Lists) -> list[Finding]:
-    """Every read that shows a failed element, not only the longest."""
+    """Reports every read that contains an element of a failed transaction."""
     table = lists.table
     failed = np.flatnonzero((lists.told_writer >= 0) & (table.outcome[table.txn[lists.told_writer]] == FAIL))
     spine = failed[lists.told_read[failed] == lists.longest[lists.key[lists.told_read[failed]]]]
@@ -108,17 +110,17 @@ def _aborted(lists: Lists) -> list[Finding]:
     shows[lists.told_read[failed]] = True
     reads = np.flatnonzero(shows)
 
-    def each() -> Iterator[Anomaly]:
+    def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             writer, element = _failed_element(lists, read)
             key = _key(lists, read)
             text = (
                 f"T1 read {key} as {words.seen(lists.shown(read))}; {element} in it was appended by T2, which "
-                "certainly did not happen"
+                "was aborted"
             )
             yield tell(table, "G1a", [int(lists.txn[read]), writer], text, _raw_key(lists, read))
 
-    return finding("G1a", len(reads), each())
+    return finding("G1a", len(reads), examples())
 
 
 def _failed_element(lists: Lists, read: int) -> tuple[int, str]:
@@ -136,7 +138,7 @@ def _intermediate(lists: Lists) -> list[Finding]:
     foreign = (table.txn[writer] != lists.txn[known]) & (table.outcome[table.txn[writer]] != FAIL)
     reads = known[foreign & ~table.final[writer]]
 
-    def each() -> Iterator[Anomaly]:
+    def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             step = int(lists.last_writer[read])
             text = (
@@ -145,11 +147,11 @@ def _intermediate(lists: Lists) -> list[Finding]:
             )
             yield tell(table, "G1b", [int(lists.txn[read]), int(table.txn[step])], text, _raw_key(lists, read))
 
-    return finding("G1b", len(reads), each())
+    return finding("G1b", len(reads), examples())
 
 
-def _dirty(lists: Lists) -> list[Finding]:
-    """On each spine, a failed append with one that happened somewhere after it: the nearest pairs."""
+def _dirty_updates(lists: Lists) -> list[Finding]:
+    """Reports each failed append that is followed by a committed one."""
     table = lists.table
     steps = table.write_steps[lists.place[table.write_steps] >= 0]
     steps = steps[lists.place[steps] < lists.trusted[table.key[steps]]]
@@ -159,21 +161,21 @@ def _dirty(lists: Lists) -> list[Finding]:
     same = table.key[steps[1:]] == table.key[steps[:-1]]
     pairs = np.flatnonzero(failed[:-1] & ~failed[1:] & same)
 
-    def each() -> Iterator[Anomaly]:
+    def examples() -> Iterator[Anomaly]:
         for at in pairs.tolist():
             before, after = int(steps[at]), int(steps[at + 1])
             key = table.keys[table.key[before]]
             first, second = (words.value(table.steps[step][2]) for step in (before, after))
             text = (
-                f"T2 appended {second} to {words.name(key)} after the {first} of T1, which certainly did not happen: "
+                f"T2 appended {second} to {words.name(key)} after the {first} of T1, which was aborted: "
                 "a committed write depends on an aborted one"
             )
             yield tell(table, "dirty-update", [int(table.txn[before]), int(table.txn[after])], text, key)
 
-    return finding("dirty-update", len(pairs), each())
+    return finding("dirty-update", len(pairs), examples())
 
 
-def _inside(lists: Lists) -> list[Finding]:
+def _internal_anomalies(lists: Lists) -> list[Finding]:
     table = lists.table
     internal: list[Anomaly] = []
     future: list[Anomaly] = []
@@ -191,8 +193,7 @@ def _inside(lists: Lists) -> list[Finding]:
 
 
 def suspects(lists: Lists) -> Integers:
-    """Transactions whose own steps on one key do not follow each other as the spine requires. All others are correct by
-    themselves."""
+    """Returns the transactions that may be internally inconsistent. All others need no further check."""
     table = lists.table
     steps = table.by_key[table.outcome[table.txn[table.by_key]] == OK]
     if len(steps) < 2:
@@ -201,15 +202,15 @@ def suspects(lists: Lists) -> Integers:
     number = np.full(len(table.txn), NOWHERE)
     number[lists.reads] = np.arange(len(lists.reads))
     length = np.where(read, lists.length[number[steps]] if len(lists.reads) else 0, 0)
-    stranger = read & (~lists.agrees[number[steps]] if len(lists.reads) else False)
+    divergent = read & (~lists.agrees[number[steps]] if len(lists.reads) else False)
     same = table.place[steps[1:]] == table.place[steps[:-1]]
     wrong = _out_of_place(read, np.where(read, length, lists.place[steps]), _read_follows(table.place[steps], read))
-    wrong |= stranger[1:] | stranger[:-1]
+    wrong |= divergent[1:] | divergent[:-1]
     return np.unique(table.txn[steps[1:][same & wrong]])
 
 
 def _read_follows(place: Integers, read: Bools) -> Bools:
-    """For each step but the first: whether it is a read, or a read of the same key follows it in its transaction."""
+    """Marks each step after the first that is a read, or precedes a read of the same key in its transaction."""
     begins = np.concatenate([[True], place[1:] != place[:-1]])
     group = np.cumsum(begins) - 1
     last = np.full(int(group[-1]) + 1, NOWHERE)
@@ -220,8 +221,11 @@ def _read_follows(place: Integers, read: Bools) -> Bools:
 
 
 def _out_of_place(read: Bools, number: Integers, strict: Bools) -> Bools:
-    """For each step and the one before it. `number`: the length of a read, the place of an append, which is negative
-    where no read shows it. An append that no read of its transaction follows may lie anywhere later."""
+    """Marks each step whose list position does not fit the previous step.
+
+    `number` is the length of a read, or the position of an append (negative if no read contains it). An append that its
+    transaction does not read back may be at any later position.
+    """
     before, after = number[:-1], number[1:]
     expected = np.where(read[:-1], before, before + 1)
     exact = np.where(read[1:], after != expected, (after != expected) | (after < 0)) | (~read[:-1] & (before < 0))
@@ -229,8 +233,8 @@ def _out_of_place(read: Bools, number: Integers, strict: Bools) -> Bools:
     return np.where(strict, exact, loose)
 
 
-def _lost(lists: Lists) -> list[Finding]:
-    """Reads that come first of their transaction on their key, agree, and are followed by an append to it."""
+def _lost_updates(lists: Lists) -> list[Finding]:
+    """Reports pairs of transactions that first read the same version of a key and then appended to it."""
     table = lists.table
     steps = table.by_key
     opens = np.ones(len(steps), bool)
@@ -247,14 +251,14 @@ def _lost(lists: Lists) -> list[Finding]:
     equal = (lists.key[order[1:]] == lists.key[order[:-1]]) & (lists.length[order[1:]] == lists.length[order[:-1]])
     pairs = np.flatnonzero(equal)
 
-    def each() -> Iterator[Anomaly]:
+    def examples() -> Iterator[Anomaly]:
         for at in pairs.tolist():
             one, other = int(order[at]), int(order[at + 1])
             key = _key(lists, one)
             text = f"T1 and T2 both read {key} as {words.seen(lists.shown(one))}, and both appended to it"
             yield tell(table, "lost-update", [int(lists.txn[one]), int(lists.txn[other])], text, _raw_key(lists, one))
 
-    return finding("lost-update", len(pairs), each())
+    return finding("lost-update", len(pairs), examples())
 
 
 def _raw_key(lists: Lists, read: int) -> object:

@@ -1,6 +1,4 @@
-"""The loops that cannot be expressed with whole arrays. They use only arrays and numbers, so that kernels.py can
-compile these very functions for long histories; short ones run them directly.
-"""
+"""Loops that cannot be vectorised. They use only arrays and numbers, so kernels.py can compile them."""
 
 from __future__ import annotations
 
@@ -13,8 +11,7 @@ Relations = npt.NDArray[np.uint16]
 
 
 def common_prefix(elements: Integers, start: Integers, length: Integers, spine: Integers) -> Integers:
-    """For each list (where it starts in `elements`, and its length): how many elements at its beginning are the same
-    as those from `spine` on. Both must reach as far."""
+    """Returns the length of each list's common prefix with its spine. `start` and `spine` index `elements`."""
     common = np.zeros(len(start), np.int64)
     for row in range(len(start)):
         at = 0
@@ -27,11 +24,11 @@ def common_prefix(elements: Integers, start: Integers, length: Integers, spine: 
 def next_versions(
     version: Integers, invoked: Integers, returned: Integers, begin: Integers, end: Integers
 ) -> tuple[Integers, Integers]:
-    """Pairs of versions of one key of which the second was met after the first in real time; those that follow from
-    other pairs are left out.
+    """Returns pairs of versions of a key that were accessed in real-time order, without transitive pairs.
 
-    Rows are meetings of a transaction with a version, sorted by invocation, those of one key together: from begin[v]
-    to end[v] those of the key of version v that were invoked after version v had been met."""
+    Each row is one transaction's access to a version, sorted by key and invocation. Rows begin[v] to end[v] are the
+    accesses to v's key that were invoked after an access to v had returned.
+    """
     first, second = [0], [0]
     for one in range(len(begin)):
         soonest = np.int64(1) << 62
@@ -46,8 +43,7 @@ def next_versions(
 
 
 def levels(offsets: Integers, targets: Integers, waiting: Integers) -> Integers:
-    """Of a graph without circles: a level for each node, higher than those of all nodes with an edge to it.
-    `waiting`: how many edges end at each node; it is used up."""
+    """Returns the depth of each node of an acyclic graph. `waiting` holds the in-degrees, and is overwritten."""
     level = np.zeros(len(waiting), np.int64)
     ready = np.empty(len(waiting), np.int64)
     begin = end = 0
@@ -80,30 +76,28 @@ def nearest(
     mask: int,
     rw: int,
     alternate: bool,
-    patience: int,
+    edge_budget: int,
     stamp: int,
     seen: Integers,
     parent: Integers,
     entered: Relations,
     depth: Integers,
 ) -> tuple[int, int, int, int]:
-    """Which of the start edges lies on the shortest circle, breadth first from each of them in turn.
+    """Finds the start edge on the shortest cycle, by a breadth-first search from each.
 
-    Nodes below `txns` are transactions, others stand between transactions: entering one is a step, leaving one is
-    none. A state is twice a node, plus one if the last step was an rw; with `alternate`, no rw follows another. From
-    transactions only edges of the kinds in `mask` are taken, within states of the start's label and nodes of no higher
-    level than the start's. After `patience` edges the search ends with what it has. The last four arrays have a
-    place for each state; `seen` holds no number above `stamp`, and `parent` and `entered` lead back along the last
-    search.
+    Nodes from `txns` up are auxiliary: entering one counts as a step, leaving it does not. A state is 2 * node, plus 1
+    if the last step was an rw; `alternate` forbids adjacent rw edges. The search follows relations in `mask`, stays
+    within the start's label and at or below its level, and stops after `edge_budget` edges. The last four arrays are
+    scratch space per state; `seen` has no value above `stamp`, and `parent` and `entered` trace the last search.
 
-    Returns the place of the edge in `starts` (-1: there is none), the state before the circle closes, the relation that
-    closes it, and what is left of the patience."""
+    Returns the index in `starts` (or -1), the last state of the cycle, its closing relation, and the remaining budget.
+    """
     queue, between = np.zeros(len(seen), np.int64), np.zeros(len(seen), np.int64)
     chosen, closing, relation, best = -1, -1, 0, len(seen) + 1
     for at in range(len(starts)):
         edge, source, origin = starts[at], sources[at], 2 * sources[at]
         state = 2 * targets[edge] + (1 if alternate and relations[edge] & rw else 0)
-        if patience <= 0 or best <= 2 or label[state] != label[origin] or level[state >> 1] > level[source]:
+        if edge_budget <= 0 or best <= 2 or label[state] != label[origin] or level[state >> 1] > level[source]:
             continue
         stamp += 1
         seen[state], parent[state], entered[state], depth[state] = stamp, origin, relations[edge], 1
@@ -113,7 +107,7 @@ def nearest(
             node, step = state >> 1, 1 if state >> 1 < txns else 0
             reached = depth[state] + step
             for out in range(offsets[node], offsets[node + 1]) if reached < best else range(0, 0):
-                patience, kind = patience - 1, relations[out]
+                edge_budget, kind = edge_budget - 1, relations[out]
                 turn = 1 if alternate and kind & rw else 0
                 if step == 1 and (kind & mask == 0 or (turn == 1 and state & 1 == 1)):
                     continue
@@ -137,4 +131,4 @@ def nearest(
             elif begin < end:
                 state = queue[begin]
                 begin += 1
-    return chosen, closing, relation, patience
+    return chosen, closing, relation, edge_budget

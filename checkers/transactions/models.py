@@ -1,9 +1,7 @@
-"""Which consistency models an anomaly rules out.
+"""The lattice of isolation levels, and the anomalies that each level forbids.
 
-STRONGER: what holds whenever a model holds. FORBIDS: the anomalies that a model forbids, beyond those that the models
-below it forbid. IMPLIES: what an anomaly is also an example of. An anomaly rules out a model if it, or anything that it
-implies, is forbidden by the model or by a model below it. FORBIDS_SOME: what a model forbids in part, so that such an
-anomaly leaves it open.
+An anomaly rules out a level if it, or a more general anomaly (IMPLIES), is forbidden (FORBIDS) by that level or by a
+weaker one (STRONGER).
 
 Sources: Adya, "Weak Consistency" (1999), for the levels PL-1 to PL-3 and what lies between; Bailis et al., "Highly
 Available Transactions" (VLDB 2014); Cerone, Bernardi and Gotsman, "A Framework for Transactional Consistency Models
@@ -54,7 +52,7 @@ STRONGER: Final[Mapping[str, tuple[str, ...]]] = {
     "strong-snapshot-isolation": ("strong-session-snapshot-isolation", "strong-read-committed"),
     "strict-serializable": ("strong-session-serializable", "strong-snapshot-isolation"),
 }
-"""Model -> the nearest weaker models."""
+"""Maps each level to the levels directly below it."""
 
 ALIASES: Final[Mapping[str, str]] = {
     "PL-1": "read-uncommitted",
@@ -81,7 +79,7 @@ ALIASES: Final[Mapping[str, str]] = {
     "strong-serializable": "strict-serializable",
 }
 
-"""Synonyms by Adya and by Elle. If all values differ, view and conflict serializability are the same."""
+"""Adya's and Elle's names. With unique values, view and conflict serializability are treated as the same."""
 
 FORBIDS: Final[Mapping[str, tuple[str, ...]]] = {
     "read-uncommitted": ("G0", "duplicate-elements", "garbage-read"),
@@ -117,7 +115,7 @@ FORBIDS_SOME: Final[Mapping[str, tuple[str, ...]]] = {
     "forward-consistent-view": ("G-nonadjacent",),
     "update-serializable": ("G-nonadjacent", "G2-item"),
 }
-"""Kinds of cycle of which a model forbids only some, which are not distinguished here."""
+"""Cycle kinds that a level forbids only in some cases. Finding one makes the verdict unknown."""
 
 _CYCLES: Final[Mapping[str, tuple[str, ...]]] = {
     "G0": ("G1c",),
@@ -132,8 +130,7 @@ REALTIME: Final = "-realtime"
 
 
 def _implications() -> dict[str, tuple[str, ...]]:
-    """A cycle without process order is trivially one with it; a process does one thing at a time, so that its order is
-    real-time order as well."""
+    """Builds IMPLIES. Each cycle is a special case of its -process variant, and that of its -realtime variant."""
     table = {
         f"{kind}{form}": tuple(f"{each}{form}" for each in more) for form in FORMS for kind, more in _CYCLES.items()
     }
@@ -163,36 +160,37 @@ _OTHERS: Final[dict[str, tuple[str, ...]]] = {
     "fractured-read-process": ("G-single-process",),
     "causality-violation-process": ("G-single-process",),
 }
-"""An incompatible order shows a version that was never installed. A future read is a circle of one transaction. Of
-versions in a circle, each was written by a transaction that had read another, so that information went in a circle."""
+"""An incompatible order exposes a version that was never installed. A future read is a cycle of one transaction, and
+cyclic versions imply a cycle of wr edges.
+"""
 IMPLIES: Final[Mapping[str, tuple[str, ...]]] = _implications()
-"""Anomaly -> what it is also an example of."""
+"""Maps each anomaly to the more general anomalies of which it is a special case."""
 
 
 def canonical_model(name: str) -> str:
-    """Raises ValueError for an unknown model."""
-    name = name.removeprefix(":")  # as a keyword of Elle's
+    """Resolves an alias of an isolation level. Raises ValueError for an unknown name."""
+    name = name.removeprefix(":")  # Elle writes levels as Clojure keywords
     model = ALIASES.get(name, name)
     if model not in STRONGER:
-        raise ValueError(f"{name!r} is not a known consistency model; these are: {', '.join(sorted(STRONGER))}")
+        raise ValueError(f"{name!r} is not a known consistency model; choose from: {', '.join(sorted(STRONGER))}")
     return model
 
 
 @cache
 def implied(anomaly: str) -> frozenset[str]:
-    """The anomaly and all that it is also an example of."""
+    """Returns the anomaly and all its generalizations."""
     return frozenset(_reach([anomaly], IMPLIES))
 
 
 def ruled_out(anomalies: Iterable[str]) -> set[str]:
-    """All models that forbid any of the anomalies."""
+    """Returns the levels that forbid any of the anomalies."""
     found = _reach(anomalies, IMPLIES)
     return {model for model in STRONGER if found & forbidden(model)}
 
 
 @cache
 def forbidden(model: str) -> frozenset[str]:
-    """What a model forbids, with what the models below it forbid. What implies one of these is forbidden as well."""
+    """Returns the anomalies forbidden by a level or by any weaker one."""
     return frozenset(anomaly for each in _reach([model], STRONGER) for anomaly in FORBIDS.get(each, ()))
 
 
@@ -202,24 +200,24 @@ def implies(model: str, other: str) -> bool:
 
 
 def left_open(model: str, anomalies: Iterable[str]) -> list[str]:
-    """Those of the anomalies that the model may or may not forbid."""
+    """Returns the anomalies that the level forbids only in some cases."""
     return sorted(set(anomalies) & set(FORBIDS_SOME.get(model, ())))
 
 
 def strongest(models: Iterable[str]) -> set[str]:
-    """The strongest of them."""
+    """Returns the levels that no other given level implies."""
     kept = set(models)
     return kept - {weaker for model in kept for weaker in _reach(STRONGER[model], STRONGER)}
 
 
 def weakest(models: Iterable[str]) -> set[str]:
-    """The weakest of them."""
+    """Returns the levels that imply no other given level."""
     kept = set(models)
     return {model for model in kept if not kept & _reach(STRONGER[model], STRONGER)}
 
 
 def not_ruled_out(anomalies: Iterable[str]) -> set[str]:
-    """The strongest models that the anomalies permit."""
+    """Returns the strongest levels that allow all the anomalies."""
     return strongest(set(STRONGER) - ruled_out(anomalies))
 
 

@@ -1,4 +1,4 @@
-"""Rw-register: dependencies between transactions, and each of them in words (registers.py says what is known)."""
+"""Derives and explains the dependencies between rw-register transactions."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ BY_PROCESS: Final = RW_BY_PROCESS | WW_BY_PROCESS
 
 
 def add_edges(edges: Edges, registers: Registers, *, by_process: bool, by_realtime: bool) -> None:
-    """`by_process`, `by_realtime`: whether versions are also ordered by these."""
+    """Adds wr, ww and rw edges. The flags enable version orders inferred from process order and real time."""
     table = registers.table
     known = np.flatnonzero(registers.writer >= 0)
     writer = table.txn[registers.writer[known]]
@@ -47,7 +47,7 @@ def add_edges(edges: Edges, registers: Registers, *, by_process: bool, by_realti
 
 
 def _add_written(edges: Edges, registers: Registers, later: tuple[Integers, Integers], relation: int) -> None:
-    """From writer to writer, if the order itself does not already connect them."""
+    """Adds ww edges, except where process or real-time order already connects the writers."""
     table = registers.table
     before, after = (registers.version_txn[versions] for versions in later)
     needed = (before >= 0) & (after >= 0)
@@ -70,32 +70,32 @@ def _add_overwritten(edges: Edges, registers: Registers, later: tuple[Integers, 
 
 
 def because(registers: Registers, before: int, after: int, relation: int) -> Reason:
-    """Why transaction `before`, A in the text, comes before transaction `after`, B in it."""
+    """Explains why transaction `before` (A in the text) precedes `after` (B)."""
     if relation == WR:
-        return _because_read(registers, before, after)
+        return _explain_wr(registers, before, after)
     if relation == RW:
-        return _because_overwritten(registers, before, after)
-    return _because_later(registers, before, after, relation)
+        return _explain_rw(registers, before, after)
+    return _explain_inferred(registers, before, after, relation)
 
 
-def _because_read(registers: Registers, before: int, after: int) -> Reason:
+def _explain_wr(registers: Registers, before: int, after: int) -> Reason:
     table = registers.table
     reads = np.flatnonzero((registers.txn == after) & (registers.writer >= 0))
     read = next(read for read in reads.tolist() if table.txn[registers.writer[read]] == before)
-    key, value = _named(registers, int(registers.writer[read]))
+    key, value = _format_write(registers, int(registers.writer[read]))
     return Reason(key, f"{A} set {key} to {value}, which {B} read")
 
 
-def _because_overwritten(registers: Registers, before: int, after: int) -> Reason:
+def _explain_rw(registers: Registers, before: int, after: int) -> Reason:
     old, new = _overwritten(registers, registers.later, before, after)
-    (key, was), (_, became) = _version(registers, old), _version(registers, new)
+    (key, old_value), (_, new_value) = _version(registers, old), _version(registers, new)
     if old < len(registers.table.keys):
-        return Reason(key, f"{A} read {key} as null, its initial state, before {B} set it to {became}")
-    return Reason(key, f"{A} read {key} as {was}, which {B} read too and then set to {became}")
+        return Reason(key, f"{A} read {key} as null, its initial state, before {B} set it to {new_value}")
+    return Reason(key, f"{A} read {key} as {old_value}, which {B} read too and then set to {new_value}")
 
 
 def _overwritten(registers: Registers, later: tuple[Integers, Integers], before: int, after: int) -> tuple[int, int]:
-    """A version that one transaction read, and a later one that the other wrote."""
+    """Returns a version that `before` read, and a later one that `after` wrote."""
     first, second = later
     seen = registers.seen[(registers.txn == before) & (registers.seen >= 0)]
     at = np.flatnonzero((registers.version_txn[second] == after) & np.isin(first, seen))[0]
@@ -105,48 +105,49 @@ def _overwritten(registers: Registers, later: tuple[Integers, Integers], before:
 def _written_in_turn(
     registers: Registers, later: tuple[Integers, Integers], before: int, after: int
 ) -> tuple[int, int]:
-    """A version that one transaction wrote, and a later one that the other wrote."""
+    """Returns a version that `before` wrote, and a later one that `after` wrote."""
     txn, (first, second) = registers.version_txn, later
     at = np.flatnonzero((txn[first] == before) & (txn[second] == after))[0]
     return int(first[at]), int(second[at])
 
 
-def _because_later(registers: Registers, before: int, after: int, relation: int) -> Reason:
-    """Others show which of the two versions is the later one."""
+def _explain_inferred(registers: Registers, before: int, after: int, relation: int) -> Reason:
+    """Explains an edge whose version order is established by other transactions."""
     by_reads, by_process = relation & BY_READS, relation & BY_PROCESS
     later = registers.later_as_read if by_reads else registers.later_in_time
     if by_process:
         later = registers.later_by_process
     pair = _overwritten if relation & ANY_RW else _written_in_turn
     old, new = pair(registers, later, before, after)
-    (key, was), (_, became) = _version(registers, old), _version(registers, new)
-    did = f"read {key} as" if relation & ANY_RW else f"set {key} to"
-    order = f"{A} {did} {was} before {B} set it to {became}"
+    (key, old_value), (_, new_value) = _version(registers, old), _version(registers, new)
+    verb = f"read {key} as" if relation & ANY_RW else f"set {key} to"
+    order = f"{A} {verb} {old_value} before {B} set it to {new_value}"
     near = (before, after)
     if by_reads:
         reader, writer, seen = registers.read_together(old, new, near)
-        place, shown = _version(registers, seen)
-        text = f"{C} read {key} as {became}, and {place} as {shown}, which {D} had set together with {key} to {was}"
+        other_key, shown = _version(registers, seen)
+        text = f"{C} read {key} as {new_value}, and {other_key} as {shown}, "
+        text += f"which {D} had set together with {key} to {old_value}"
         return Reason(key, f"{order}: {text}", (reader, writer))
     one, other = registers.met_in_turn(old, new, near, by_process=bool(by_process))
-    earlier, then = _met(registers, old, one), _met(registers, new, other)
+    earlier, then = _format_access(registers, old, one), _format_access(registers, new, other)
     text = f"{C} {earlier} and had returned before {D} {then}" + ", in one process" * bool(by_process)
     return Reason(key, f"{order}: {text}", (one, other))
 
 
-def _met(registers: Registers, version: int, txn: int) -> str:
+def _format_access(registers: Registers, version: int, txn: int) -> str:
     value = _version(registers, version)[1]
     return f"set it to {value}" if registers.version_txn[version] == txn else f"read {value}"
 
 
 def _version(registers: Registers, version: int) -> tuple[str, str]:
-    """Its key and its value, as text."""
+    """Formats a version's key and value."""
     keys = len(registers.table.keys)
     if version < keys:
         return words.name(registers.table.keys[version]), "null"
-    return _named(registers, int(registers.versions[version - keys]))
+    return _format_write(registers, int(registers.versions[version - keys]))
 
 
-def _named(registers: Registers, step: int) -> tuple[str, str]:
+def _format_write(registers: Registers, step: int) -> tuple[str, str]:
     _, key, value = registers.table.steps[step]
     return words.name(key), words.value(value)

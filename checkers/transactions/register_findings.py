@@ -1,14 +1,14 @@
-"""Rw-register: anomalies that are no circles of transactions.
+"""Finds rw-register anomalies other than dependency cycles.
 
-| kind | what happened |
+| kind | meaning |
 |---|---|
-| garbage-read | a read shows what nobody wrote |
-| G1a | a read shows what a transaction wrote that certainly failed |
-| G1b | a read shows what its transaction then wrote over: a state in the middle of it |
-| dirty-update | a transaction read what a failed one had written, and wrote the same key |
-| internal, future-read | within.py |
-| lost-update | two transactions read the same version of a key, and both wrote it |
-| cyclic-versions | versions of a key each of which was written over the one before it, in a circle |
+| garbage-read | a read returns a value that was never written |
+| G1a | a read returns a write of a failed transaction |
+| G1b | a read returns a value that its writer later overwrote |
+| dirty-update | a transaction read a failed transaction's write, and then wrote the same key |
+| internal, future-read | see within.py |
+| lost-update | two transactions read the same version of a key, and both wrote the key |
+| cyclic-versions | versions of a key overwrite each other in a cycle |
 """
 
 from __future__ import annotations
@@ -35,36 +35,44 @@ def find(registers: Registers) -> list[Finding]:
     garbage = ~known & ~registers.initial
     ends = np.flatnonzero(failed & _written_after(registers))
     return [
-        *_of_one("garbage-read", registers, np.flatnonzero(garbage), "which nobody wrote"),
-        *_of_two("G1a", registers, np.flatnonzero(failed), "which T2 wrote, and T2 certainly did not happen"),
-        *_of_two("G1b", registers, np.flatnonzero(middle), "which T2 wrote before it wrote over it"),
-        *_of_two("dirty-update", registers, ends, "which the failed T2 had written, and then wrote it itself"),
-        *_inside(registers),
-        *_lost(registers),
-        *_circular(registers),
+        *_report_reader("garbage-read", registers, np.flatnonzero(garbage), "which was never written"),
+        *_report_reader_and_writer(
+            "G1a", registers, np.flatnonzero(failed), "which was written by the aborted transaction T2"
+        ),
+        *_report_reader_and_writer(
+            "G1b", registers, np.flatnonzero(middle), "an intermediate value that T2 later overwrote"
+        ),
+        *_report_reader_and_writer(
+            "dirty-update", registers, ends, "which the failed T2 had written, and then wrote it itself"
+        ),
+        *_internal_anomalies(registers),
+        *_lost_updates(registers),
+        *_cyclic_versions(registers),
     ]
 
 
-def _of_one(kind: str, registers: Registers, reads: Integers, what: str) -> list[Finding]:
-    def each() -> Iterator[Anomaly]:
+def _report_reader(kind: str, registers: Registers, reads: Integers, problem: str) -> list[Finding]:
+    def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
-            text = f"T1 read {_read(registers, read)}, {what}"
+            text = f"T1 read {_read(registers, read)}, {problem}"
             yield tell(registers.table, kind, [int(registers.txn[read])], text, _key(registers, read))
 
-    return finding(kind, len(reads), each())
+    return finding(kind, len(reads), examples())
 
 
-def _of_two(kind: str, registers: Registers, reads: Integers, what: str) -> list[Finding]:
-    def each() -> Iterator[Anomaly]:
+def _report_reader_and_writer(kind: str, registers: Registers, reads: Integers, problem: str) -> list[Finding]:
+    def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             txns = [int(registers.txn[read]), int(registers.table.txn[registers.writer[read]])]
-            yield tell(registers.table, kind, txns, f"T1 read {_read(registers, read)}, {what}", _key(registers, read))
+            yield tell(
+                registers.table, kind, txns, f"T1 read {_read(registers, read)}, {problem}", _key(registers, read)
+            )
 
-    return finding(kind, len(reads), each())
+    return finding(kind, len(reads), examples())
 
 
 def _written_after(registers: Registers) -> Bools:
-    """Read -> whether its transaction later writes the same key."""
+    """Marks the reads whose transaction later writes the same key."""
     table = registers.table
     ends = table.write_steps[table.final[table.write_steps]]
     ends = ends[np.argsort(table.place[ends], kind="stable")]
@@ -76,7 +84,7 @@ def _written_after(registers: Registers) -> Bools:
     return follows
 
 
-def _inside(registers: Registers) -> list[Finding]:
+def _internal_anomalies(registers: Registers) -> list[Finding]:
     table = registers.table
     internal: list[Anomaly] = []
     future: list[Anomaly] = []
@@ -84,8 +92,10 @@ def _inside(registers: Registers) -> list[Finding]:
         steps = table.operations[txn].value
         if (wrong := internal_of_registers(steps)) is not None:
             _, key, shown = steps[wrong[0]]
-            was = words.value(wrong[1])
-            text = f"T1 read {words.name(key)} as {words.value(shown)}, after its own steps had shown it to be {was}"
+            expected = words.value(wrong[1])
+            text = (
+                f"T1 read {words.name(key)} as {words.value(shown)}, after its own steps had shown it to be {expected}"
+            )
             internal.append(tell(table, "internal", [txn], text, key))
         if (early := future_read(steps)) is not None:
             (_, key, shown) = steps[early[0]]
@@ -95,8 +105,7 @@ def _inside(registers: Registers) -> list[Finding]:
 
 
 def suspects(registers: Registers) -> Integers:
-    """Transactions with a read that does not show the result of their last step on its key, or that shows what they
-    write later. All others are correct by themselves."""
+    """Returns the transactions that may be internally inconsistent. All others need no further check."""
     table = registers.table
     source = np.full(len(table.txn), -2)
     source[registers.reads] = np.where(registers.initial, -1, np.where(registers.writer >= 0, registers.writer, -3))
@@ -111,24 +120,24 @@ def suspects(registers: Registers) -> Integers:
     return np.unique(np.concatenate([table.txn[steps[1:][wrong]], registers.txn[early]]))
 
 
-def _lost(registers: Registers) -> list[Finding]:
-    """Reads of a version that are their transaction's first step on their key, which it then writes."""
+def _lost_updates(registers: Registers) -> list[Finding]:
+    """Reports pairs of transactions that first read the same version of a key and then wrote it."""
     reads = np.flatnonzero((registers.seen >= 0) & _written_after(registers) & _first(registers))
     order = reads[np.argsort(registers.seen[reads], kind="stable")]
     pairs = np.flatnonzero(registers.seen[order[1:]] == registers.seen[order[:-1]])
 
-    def each() -> Iterator[Anomaly]:
+    def examples() -> Iterator[Anomaly]:
         for at in pairs.tolist():
             one, other = int(order[at]), int(order[at + 1])
             txns = [int(registers.txn[one]), int(registers.txn[other])]
             text = f"T1 and T2 both read {_read(registers, one)}, and both wrote it"
             yield tell(registers.table, "lost-update", txns, text, _key(registers, one))
 
-    return finding("lost-update", len(pairs), each())
+    return finding("lost-update", len(pairs), examples())
 
 
 def _first(registers: Registers) -> Bools:
-    """Read -> whether it is its transaction's first step on its key."""
+    """Marks the reads that are their transaction's first access to the key."""
     table = registers.table
     steps = table.by_key
     first = np.zeros(len(table.txn), bool)
@@ -138,21 +147,21 @@ def _first(registers: Registers) -> Bools:
     return opens
 
 
-def _circular(registers: Registers) -> list[Finding]:
+def _cyclic_versions(registers: Registers) -> list[Finding]:
     labels = registers.circular_labels
     groups = np.unique(labels)
 
-    def each() -> Iterator[Anomaly]:
+    def examples() -> Iterator[Anomaly]:
         for label in groups.tolist():
             versions = registers.circular[labels == label]
             txns = list(dict.fromkeys(registers.version_txn[versions].tolist()))
             key = registers.table.keys[registers.version_key[versions[0]]]
             values = [registers.table.steps[registers.versions[v - len(registers.table.keys)]][2] for v in versions]
-            told = ", ".join(map(words.value, values[:8])) + (", ..." if len(values) > 8 else "")
-            text = f"{told} of {words.name(key)} were each written by a transaction that had read another of them"
+            listing = ", ".join(map(words.value, values[:8])) + (", ..." if len(values) > 8 else "")
+            text = f"{listing} of {words.name(key)} were each written by a transaction that had read another of them"
             yield tell(registers.table, "cyclic-versions", txns[:8], text, key)
 
-    return finding("cyclic-versions", len(groups), each())
+    return finding("cyclic-versions", len(groups), examples())
 
 
 def _key(registers: Registers, read: int) -> Any:

@@ -1,28 +1,18 @@
-"""Rw-register: what reads and writes of distinct values tell about the order of versions.
+"""Infers the version order of registers whose written values are unique.
 
-A read of a register shows who wrote the value, and nothing of what was there before. The order of two versions is known
-only where something implies it:
+A read identifies its writer, but not the earlier versions. Version A precedes B in these cases:
 
-- **initial state**: null comes before everything that was written.
-- **writes follow reads**: where a transaction read one version and wrote another, what it wrote is the later one.
-- **what else was read**: a transaction that read one key from T1, and another not as T1 wrote it, read what is later.
-- **process order**: a process that met (read or wrote) one version and later another met them in their order.
-- **real time**: the same of transactions of which one had returned before the other was invoked.
-
-Each holds wherever the opposite would be a circle that the model forbids:
-
-| known by | if the versions were the other way round |
+| evidence | the opposite order would be |
 |---|---|
-| initial state | there is no other way: it is what everything begins with |
-| writes follow reads | G1c: the writer of the one read the other |
-| what else was read | G-single: the reader missed half of T1 |
-| an order, the later transaction wrote its version | G0 or G1c of that order |
-| an order, the later transaction read its version | G-single of that order |
+| A is the initial state | impossible |
+| a transaction read A and wrote B | G1c |
+| a transaction read B, and another key from A's writer | G-single |
+| an access to A precedes the write of B, in process or real-time order | G0 or G1c of that order |
+| an access to A precedes a read of B, in process or real-time order | G-single of that order |
 
-So no promise has to be believed for it: an edge that rests on an order has a relation of its own (graph.py), and a
-circle with such an edge counts as no less than a G-single of that order. Whoever allows those is not accused of it.
-Between the writers of two versions an edge is needed only where the opposite would be a G-single; else wr and the order
-lead from the one to the other already.
+An access is a read or a write. Edges from the last three cases have separate relations (graph.py), and a cycle through
+one counts as no worse than a G-single of that order. So an inference never counts against a level that allows the
+opposite order. A ww edge is needed only for the G-single cases; otherwise a path between the writers already exists.
 """
 
 from __future__ import annotations
@@ -49,12 +39,11 @@ from raftstorm.checkers.transactions.table import (
 )
 
 LONG: Final = 50_000
-"""The number of encounters from which compiling is worth it."""
+"""The number of accesses above which the compiled loop is faster."""
 
 
 class Registers(Reads):
-    """Versions are numbered: for each key first its initial one, then all writes that stand at the end of a transaction
-    that happened."""
+    """The versions of all keys: first each key's initial version, then the final writes of committed transactions."""
 
     def __init__(self, table: Table) -> None:
         super().__init__(table)
@@ -62,15 +51,15 @@ class Registers(Reads):
         written = [table.steps[at][2] for at in table.write_steps.tolist()]
         self.null_written = next((at for at, value in enumerate(written) if value is None), None)
         self.initial = np.fromiter((value is None for value in shown), bool, len(shown))
-        """Read -> whether it shows the initial state."""
+        """Marks the reads of the initial state."""
         named, found = number_values(written, [0 if value is None else value for value in shown])
         self.writers = Writers(table, named)
         self.writer = np.where(self.initial, NOWHERE, self.writers.find(table.key[self.reads], found))
-        """Read -> the step that wrote what it shows, NOWHERE for the initial state and for what nobody wrote."""
+        """The step that wrote each read's value, or NOWHERE for an initial or never-written value."""
 
     @cached_property
     def happened(self) -> Bools:
-        """Transaction -> whether it certainly happened: it is ok, or unknown and somebody saw what it wrote."""
+        """Marks the committed transactions: those that succeeded, and indeterminate ones whose writes were read."""
         happened: Bools = self.table.outcome == OK
         happened[self.table.txn[self.writer[self.writer >= 0]]] = True
         happened &= self.table.outcome != FAIL
@@ -78,7 +67,7 @@ class Registers(Reads):
 
     @cached_property
     def versions(self) -> Integers:
-        """Version -> the step that wrote it, from the first one that was written on."""
+        """The write step of each non-initial version."""
         steps = self.table.write_steps
         return steps[self.table.final[steps] & self.happened[self.table.txn[steps]]]
 
@@ -92,19 +81,19 @@ class Registers(Reads):
 
     @cached_property
     def version_txn(self) -> Integers:
-        """Version -> the transaction that wrote it, NOWHERE for initial ones."""
+        """The writer of each version, or NOWHERE for an initial version."""
         return np.concatenate([np.full(len(self.table.keys), NOWHERE), self.table.txn[self.versions]])
 
     @cached_property
     def written(self) -> Integers:
-        """Step -> the version that it wrote, NOWHERE for all others."""
+        """The version that each step installed, or NOWHERE."""
         version = np.full(len(self.table.txn), NOWHERE)
         version[self.versions] = len(self.table.keys) + np.arange(len(self.versions))
         return version
 
     @cached_property
     def seen(self) -> Integers:
-        """Read -> the version that it shows, NOWHERE where that is none, or was written by its own transaction."""
+        """The version that each read returned, or NOWHERE if it was never installed or is the reader's own."""
         version = np.where(self.writer >= 0, self.written[self.writer] if len(self.written) else NOWHERE, NOWHERE)
         version = np.where(self.initial, self.key, version)
         own = (version >= 0) & (self.version_txn[version] == self.txn)
@@ -126,7 +115,7 @@ class Registers(Reads):
 
     @cached_property
     def circular(self) -> Integers:
-        """Versions that come before themselves, by what transactions read and wrote."""
+        """The versions on a cycle of read-then-write pairs."""
         labels = components(self.count, *self._follows)
         return np.flatnonzero(np.bincount(labels, minlength=self.count)[labels] > 1)
 
@@ -136,8 +125,7 @@ class Registers(Reads):
 
     @cached_property
     def later(self) -> tuple[Integers, Integers]:
-        """Pairs of versions of which the second is later, by the initial state and by writes that follow reads; what
-        follows from other pairs is left out. Nothing is said of keys with circular versions."""
+        """(earlier, later) pairs from the initial state and read-then-write, except on keys with cyclic versions."""
         sound = np.ones(len(self.table.keys), bool)
         sound[self.version_key[self.circular]] = False
         first, second = self._follows
@@ -151,8 +139,9 @@ class Registers(Reads):
 
     @cached_property
     def later_as_read(self) -> tuple[Integers, Integers]:
-        """Pairs of versions of which a transaction read the second, and something else that the writer of the first
-        wrote."""
+        """(earlier, later) pairs where a transaction read the later version and another write of the earlier one's
+        writer.
+        """
         table, keys = self.table, len(self.table.keys)
         reads = np.flatnonzero(self.seen >= keys)
         edges = np.unique(self.version_txn[self.seen[reads]] * table.size + self.txn[reads])
@@ -173,17 +162,16 @@ class Registers(Reads):
         return first[differ], second[differ]
 
     @cached_property
-    def _meetings(self) -> tuple[Integers, Integers]:
-        """(transaction, version) of every meeting: an ok transaction that wrote or read a version; of unknown ones
-        that happened, what they wrote."""
+    def _accesses(self) -> tuple[Integers, Integers]:
+        """The (transaction, version) pair of every known read and every committed write."""
         reads = np.flatnonzero(self.seen >= 0)
         txn = np.concatenate([self.txn[reads], self.table.txn[self.versions]])
         return txn, np.concatenate([self.seen[reads], self.written[self.versions]])
 
     @cached_property
     def later_by_process(self) -> tuple[Integers, Integers]:
-        """Pairs of versions that one process met one after the other."""
-        txn, version = self._meetings
+        """(earlier, later) pairs of versions that one process accessed in that order."""
+        txn, version = self._accesses
         order = np.lexsort((txn, self.version_key[version], self.table.process[txn]))
         txn, version = txn[order], version[order]
         process, key = self.table.process[txn], self.version_key[version]
@@ -194,7 +182,7 @@ class Registers(Reads):
         before, after = heads[:-1], heads[1:]
         linked = np.flatnonzero((process[before] == process[after]) & (key[before] == key[after]))
         linked = linked[self.table.returned[txn[before[linked]]] < self.table.invoked[txn[after[linked]]]]
-        # Every version that the one transaction met, with every one that the next one met.
+        # Pair each version that a transaction accessed with each that its successor accessed.
         source = spread(before[linked], count[linked])
         targets = np.repeat(count[linked + 1], count[linked])
         first = version[np.repeat(source, targets)]
@@ -204,17 +192,17 @@ class Registers(Reads):
 
     @cached_property
     def later_in_time(self) -> tuple[Integers, Integers]:
-        """Pairs of versions of which the second was met after the first had been met, in real time."""
-        txn, version = self._meetings
+        """(earlier, later) pairs of versions that were accessed in that real-time order."""
+        txn, version = self._accesses
         invoked, returned = self.table.invoked[txn], self.table.returned[txn]
         key = self.version_key[version]
         order = np.lexsort((invoked, key))
         version, invoked, returned, key = version[order], invoked[order], returned[order], key[order]
-        met = np.full(self.count, np.iinfo(np.int64).max)
-        np.minimum.at(met, version, returned)
-        wide = int(invoked.max(initial=0)) + 2
-        # Of what has not been met, or never definitely, nothing is later: its range is empty.
-        begin = np.searchsorted(key * wide + invoked, self.version_key * wide + np.minimum(met, wide - 1))
+        accessed = np.full(self.count, np.iinfo(np.int64).max)
+        np.minimum.at(accessed, version, returned)
+        stride = int(invoked.max(initial=0)) + 2
+        # A version without a completed access has an empty range.
+        begin = np.searchsorted(key * stride + invoked, self.version_key * stride + np.minimum(accessed, stride - 1))
         end = np.searchsorted(key, self.version_key, side="right")
         if len(version) < LONG:
             return loops.next_versions(version, invoked, returned, begin, end)
@@ -223,17 +211,19 @@ class Registers(Reads):
         return kernels.next_versions(version, invoked, returned, begin, end)
 
     def met_in_turn(self, first: int, second: int, near: Collection[int], by_process: bool) -> tuple[int, int]:
-        """Two transactions that show the order of two versions: one that met the first and had returned before the
-        other, which met the second, was invoked. `by_process`: both of one process. If possible, of those in `near`."""
-        table, (txn, version) = self.table, self._meetings
+        """Returns a transaction that accessed `first`, and a later one that accessed `second`.
+
+        With `by_process`, both belong to one process. Transactions in `near` are preferred.
+        """
+        table, (txn, version) = self.table, self._accesses
         process = table.process if by_process else np.zeros(table.size, np.int64)
         early, late = txn[version == first], txn[version == second]
         early = early[np.argsort(-table.returned[early], kind="stable")]
         late = late[np.argsort(table.invoked[late], kind="stable")]
-        # Process -> its first transaction that met the one version, and its last that met the other.
+        # Process -> its first transaction that accessed `first`, and its last that accessed `second`.
         soonest = dict(zip(process[early].tolist(), early.tolist(), strict=True))
         latest = dict(zip(process[late].tolist(), late.tolist(), strict=True))
-        early_near, late_near = ([each for each in near if each in met] for met in (early, late))
+        early_near, late_near = ([each for each in near if each in accessed] for accessed in (early, late))
         pairs = [(one, latest[at]) for at, one in soonest.items() if at in latest]
         pairs += [(one, latest[process[one]]) for one in early_near if process[one] in latest]
         pairs += [(soonest[process[other]], other) for other in late_near if process[other] in soonest]
@@ -246,8 +236,9 @@ class Registers(Reads):
         return min(shown, key=lambda pair: sum(txn not in near for txn in set(pair)))
 
     def read_together(self, first: int, second: int, near: Collection[int]) -> tuple[int, int, int]:
-        """What shows the order of two versions in `later_as_read`: who read the second, who wrote the first, and what
-        else of the latter's the former read. If possible, the reader is of those in `near`."""
+        """Returns the evidence for a `later_as_read` pair: the reader, the writer of `first`, and the other version
+        read. Readers in `near` are preferred.
+        """
         writer = int(self.version_txn[first])
         own = np.flatnonzero((self.seen >= 0) & (self.version_txn[self.seen] == writer))
         own = own[np.isin(self.txn[own], self.txn[self.seen == second])]

@@ -1,12 +1,11 @@
-"""Transactions as columns: one row for each transaction, one for each of its steps.
+"""Stores transactions as columns, with one row per transaction and one per step.
 
-A step is one `["append", key, element]`, `["w", key, value]` or `["r", key, what was read]`. Keys and written values
-are numbered, so that all that follows can be done with arrays. Conditions
-(checkers.conditions) are left out. A transaction counts by what is known of it:
+A step is `["append", key, element]`, `["w", key, value]` or `["r", key, result]`. Keys and values are numbered so that
+the checks can use arrays. Conditions (checkers.conditions) are dropped. The outcomes mean:
 
-- ok: it happened, and what it read is known.
-- fail: it did not happen, and nobody may see what it wrote.
-- info: unknown. What it read is not known; if somebody saw one of its writes, it happened, with all of them.
+- ok: committed, and its reads are known.
+- fail: aborted, so its writes must never be visible.
+- info: indeterminate. Its reads are unknown; if any of its writes was read, it committed.
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ Bools: TypeAlias = npt.NDArray[np.bool_]
 __all__ = ["FAIL", "INFO", "NOWHERE", "OK", "Bools", "Integers", "Table", "Writers", "number_values", "tabulate"]
 
 NOWHERE: Final = -1
-"""In place of a number: there is none."""
+"""The sentinel for a missing index."""
 
 
 @dataclass(frozen=True)
 class Table:
-    """Rows of transactions by invocation; rows of steps by transaction, then in the order in which they were taken."""
+    """Transactions sorted by invocation, and their steps in program order."""
 
     operations: Operations
     outcome: Integers
@@ -46,16 +45,16 @@ class Table:
     invoked: Integers
     returned: Integers
     first: Integers
-    """Transaction -> its first step; one more entry ends the last."""
+    """The index of each transaction's first step, followed by the total number of steps."""
     txn: Integers
-    """Step -> its transaction."""
+    """The transaction of each step."""
     writes: Bools
-    """Step -> whether it writes or appends."""
+    """Marks the steps that write or append."""
     key: Integers
     keys: Sequence[Any]
-    """Key number -> the key."""
+    """The original key for each key number."""
     steps: Sequence[Sequence[Any]]
-    """The steps themselves, each of three parts."""
+    """The original [function, key, value] triples."""
 
     @property
     def size(self) -> int:
@@ -63,7 +62,7 @@ class Table:
 
     @cached_property
     def ok_reads(self) -> Integers:
-        """The steps whose answers are known."""
+        """The read steps of successful transactions."""
         return np.flatnonzero(~self.writes & (self.outcome[self.txn] == OK))
 
     @cached_property
@@ -77,12 +76,12 @@ class Table:
 
     @cached_property
     def place(self) -> Integers:
-        """Step -> a number that is the same for steps of one transaction on one key."""
+        """An identifier of each step's (transaction, key) pair."""
         return self.txn * max(len(self.keys), 1) + self.key
 
     @cached_property
     def final(self) -> Bools:
-        """Step -> whether it is a write that its own transaction does not overwrite."""
+        """Marks each transaction's last write to each key."""
         ordered = self.by_key[self.writes[self.by_key]]
         last = np.ones(len(ordered), bool)
         last[:-1] = self.place[ordered[1:]] != self.place[ordered[:-1]]
@@ -92,19 +91,19 @@ class Table:
 
 
 def tabulate(operations: Sequence[Operation], write: str) -> Table:
-    """`write`: the name of the steps that write, "append" or "w". Raises NotOfModel."""
+    """Builds the table. `write` is the name of the write steps, "append" or "w". Raises NotOfModel."""
     columns = Operations.of(operations)
     rows = np.arange(len(columns))
     if not columns.with_f("txn").all():
-        stranger = columns[int(np.argmin(columns.with_f("txn")))]
-        raise NotOfModel(stranger.invoked, f"{stranger.f!r} is not a transaction")
+        unsupported = columns[int(np.argmin(columns.with_f("txn")))]
+        raise NotOfModel(unsupported.invoked, f"{unsupported.f!r} is not a transaction")
     values = columns.values(rows)
     steps = _steps(values, write)
     if steps is None:
-        values = [_asked_nothing(value) for value in values]
+        values = [_strip_conditions(value) for value in values]
         steps = _steps(values, write)
     if steps is None:
-        raise _refusal(columns, write)
+        raise _malformed_step_error(columns, write)
     keys, key = _numbered([step[1] for step in steps])
     first = np.zeros(len(values) + 1, np.int64)
     np.cumsum(np.fromiter(map(len, values), np.int64, len(values)), out=first[1:])
@@ -123,12 +122,12 @@ def tabulate(operations: Sequence[Operation], write: str) -> Table:
     )
 
 
-def _asked_nothing(value: Any) -> Any:
+def _strip_conditions(value: Any) -> Any:
     return without_conditions(value) if isinstance(value, list | tuple) else value
 
 
 def _steps(values: Sequence[Any], write: str) -> list[Any] | None:
-    """All steps of all transactions; None if one of them is not a step."""
+    """Flattens the transactions into steps, or returns None if any is malformed."""
     if not set(map(type, values)) <= {list, tuple}:
         return None
     steps: list[Any] = list(chain.from_iterable(values))
@@ -138,7 +137,7 @@ def _steps(values: Sequence[Any], write: str) -> list[Any] | None:
     return steps if set(map(type, kinds)) <= {str} and set(kinds) <= {"r", write} else None
 
 
-def _refusal(operations: Sequence[Operation], write: str) -> NotOfModel:
+def _malformed_step_error(operations: Sequence[Operation], write: str) -> NotOfModel:
     for operation in operations:
         if not isinstance(operation.value, list | tuple):
             return NotOfModel(operation.invoked, "the value of a transaction is a list of steps")
@@ -146,11 +145,11 @@ def _refusal(operations: Sequence[Operation], write: str) -> NotOfModel:
             if not (isinstance(step, list | tuple) and len(step) == 3 and step[0] in ("r", write)):
                 form = f'["{write}", key, value] or ["r", key, null]'
                 return NotOfModel(operation.invoked, f"a step of a transaction is {form}, not {step!r}")
-    raise AssertionError("all steps are right")
+    raise AssertionError("no step is malformed")
 
 
 def _numbered(values: Sequence[Any]) -> tuple[list[Any], Integers]:
-    """The distinct values in order of appearance, and each value's number among them."""
+    """Returns the distinct values in order of appearance, and each value's number among them."""
     kinds = set(map(type, values))
     names: Sequence[Hashable] = values if kinds <= {int} or kinds <= {str} else [*map(canonical, values)]
     first = dict(zip(reversed(names), reversed(values), strict=True))
@@ -159,7 +158,7 @@ def _numbered(values: Sequence[Any]) -> tuple[list[Any], Integers]:
 
 
 def number_values(*batches: Sequence[Any]) -> list[Integers]:
-    """A number for each value, equal for equal values. If all are integers they are used directly."""
+    """Maps values to integers, preserving equality. Values that are all integers are used unchanged."""
     if set().union(*(set(map(type, batch)) for batch in batches)) <= {int}:
         try:
             return [np.fromiter(batch, np.int64, len(batch)) for batch in batches]
@@ -173,30 +172,27 @@ def number_values(*batches: Sequence[Any]) -> list[Integers]:
 
 
 class Reads:
-    """The reads that were answered."""
+    """The reads of successful transactions."""
 
     def __init__(self, table: Table) -> None:
         self.table = table
         self.reads = table.ok_reads
-        """The reads, as steps, by transaction."""
+        """The step index of each read."""
 
     @cached_property
     def key(self) -> Integers:
-        """Read -> its key."""
         return self.table.key[self.reads]
 
     @cached_property
     def txn(self) -> Integers:
-        """Read -> its transaction."""
         return self.table.txn[self.reads]
 
 
 class Writers:
-    """The writer of a value: (key, value number) -> the step that writes it. `twice` has a pair of steps that write the
-    same value to the same key, if there is one."""
+    """An index from (key, value number) to the write step. `twice` is a pair of duplicate writes, if there is one."""
 
     def __init__(self, table: Table, named: Integers) -> None:
-        """`named`: the value number of each of table.write_steps."""
+        """Builds the index. `named` has the value number of each step in table.write_steps."""
         self._steps = table.write_steps
         self._values = np.unique(named)
         codes = self._code(table.key[self._steps], np.searchsorted(self._values, named))
@@ -209,7 +205,7 @@ class Writers:
         return key * max(len(self._values), 1) + dense
 
     def find(self, key: Integers, named: Integers) -> Integers:
-        """The steps, NOWHERE if nobody wrote the value."""
+        """Returns the write step for each (key, value), or NOWHERE if it was never written."""
         if not len(self._codes) or not len(key):
             return np.full(len(key), NOWHERE)
         dense = np.minimum(np.searchsorted(self._values, named), len(self._values) - 1)

@@ -1,8 +1,7 @@
-"""Errors inside one transaction, whatever all others do.
+"""Finds anomalies inside a single transaction.
 
-internal: a read differs from what the transaction itself had last read or written of that key (axiom INT of Cerone,
-Bernardi and Gotsman, "A Framework for Transactional Consistency Models with Atomic Visibility"). future-read: a read
-shows what the transaction itself writes only later.
+`internal` means that a read contradicts the transaction's previous access to the key (axiom INT of Cerone, Bernardi and
+Gotsman, CONCUR 2015). `future-read` means that a read returns a value that the transaction writes only later.
 """
 
 from __future__ import annotations
@@ -16,42 +15,42 @@ Steps: TypeAlias = Sequence[Sequence[Any]]
 
 
 def internal_of_lists(steps: Steps) -> tuple[int, str] | None:
-    """The first read that contradicts an earlier step, with what it should have shown."""
+    """Returns the index of the first read that contradicts an earlier step, and the expected list."""
     state: dict[Hashable, tuple[bool, list[Any]]] = {}
-    """Key -> whether the whole list is known, and the list, or how it must end."""
-    for at, (f, key, what) in enumerate(steps):
-        place = canonical(key)
-        whole, expected = state.get(place, (False, []))
+    """Maps each key to whether the whole list is known, and the list, or how it must end."""
+    for at, (f, key, value) in enumerate(steps):
+        name = canonical(key)
+        complete, expected = state.get(name, (False, []))
         if f == "append":
-            state[place] = whole, [*expected, what]
+            state[name] = complete, [*expected, value]
             continue
-        read = list(what or [])
+        read = list(value or [])
         end = read[len(read) - len(expected) :] if len(expected) <= len(read) else None
-        if canonical(read if whole else end) != canonical(expected):
-            shown = " ".join([*([] if whole else ["..."]), *map(str, expected)])
+        if canonical(read if complete else end) != canonical(expected):
+            shown = " ".join([*([] if complete else ["..."]), *map(str, expected)])
             return at, f"[{shown}]"
-        state[place] = True, read
+        state[name] = True, read
     return None
 
 
 def internal_of_registers(steps: Steps) -> tuple[int, Any] | None:
     state: dict[Hashable, Any] = {}
-    for at, (f, key, what) in enumerate(steps):
-        place = canonical(key)
-        if f == "r" and place in state and canonical(state[place]) != canonical(what):
-            return at, state[place]
-        state[place] = what
+    for at, (f, key, value) in enumerate(steps):
+        name = canonical(key)
+        if f == "r" and name in state and canonical(state[name]) != canonical(value):
+            return at, state[name]
+        state[name] = value
     return None
 
 
 def future_read(steps: Steps) -> tuple[int, int] | None:
-    """A read, and the later write whose value it shows."""
-    for write, (f, key, what) in enumerate(steps):
+    """Returns the indexes of a read and of the later write whose value it returned, if any."""
+    for write, (f, key, value) in enumerate(steps):
         if f == "r":
             continue
         for read, (g, other, shown) in enumerate(steps[:write]):
             same = g == "r" and canonical(other) == canonical(key)
             values = shown if isinstance(shown, list | tuple) and f == "append" else [shown]
-            if same and canonical(what) in map(canonical, values):
+            if same and canonical(value) in map(canonical, values):
                 return read, write
     return None

@@ -1,4 +1,4 @@
-"""Transactions and what they saw, in words."""
+"""Formats transactions and their steps for anomaly descriptions."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ MOST_STEPS: Final = 6
 
 
 def value(any_value: Any) -> str:
-    """A JSON value as JSON, shortened."""
+    """Formats a value as JSON, truncated if it is long."""
     return of_values.value(any_value)
 
 
 def named(text: str, names: Iterable[str]) -> str:
-    """The text with the names of the transactions in place of A, B, C, D."""
-    for place, name in zip((A, B, C, D), names, strict=False):
-        text = text.replace(place, name)
+    """Replaces the placeholders A, B, C and D with transaction names."""
+    for placeholder, name in zip((A, B, C, D), names, strict=False):
+        text = text.replace(placeholder, name)
     return text
 
 
 def name(key: Any) -> str:
-    """A key as it is written in sentences: 'x', '5'."""
+    """Formats a key, without quotes if it is a short printable string."""
     return key if isinstance(key, str) and 0 < len(key) <= 40 and key.isprintable() else value(key)
 
 
 def seen(state: Any) -> str:
-    """What a read showed: '[1 2 3]', '[... 7 8 9]' where that is long, or a plain value."""
+    """Formats the result of a read. A long list is shortened to '[... 7 8 9]'."""
     if not isinstance(state, list | tuple):
         return value(state)
     kept = state if len(state) <= MOST_ELEMENTS else state[-MOST_ELEMENTS + 1 :]
@@ -43,21 +43,21 @@ def seen(state: Any) -> str:
 
 def step(each: Sequence[Any], known: bool = True) -> str:
     """'append x 3', 'w x 3', 'r x [1 2]', 'r x'."""
-    f, key, what = each
+    f, key, argument = each
     if f == "r":
-        return f"r {name(key)} {seen(what)}" if known else f"r {name(key)}"
-    return f"{f} {name(key)} {value(what)}"
+        return f"r {name(key)} {seen(argument)}" if known else f"r {name(key)}"
+    return f"{f} {name(key)} {value(argument)}"
 
 
 def steps(operation: Operation) -> list[str]:
     known = operation.outcome is EventType.OK
-    told = [step(each, known) for each in operation.value[:MOST_STEPS]]
-    more = len(operation.value) - len(told)
-    return [*told, *([f"and {more} more"] if more else [])]
+    parts = [step(each, known) for each in operation.value[:MOST_STEPS]]
+    more = len(operation.value) - len(parts)
+    return [*parts, *([f"and {more} more"] if more else [])]
 
 
 def who(operation: Operation) -> str:
-    """'process 3, 0.010 s to 0.020 s: append x 3, r y [1]'"""
+    """Returns text such as 'process 3, 0.010 s to 0.020 s: append x 3, r y [1]'."""
     begin = f"{operation.invoke.time / 1e9:.3f} s"
     completion = operation.completion
     if operation.outcome is EventType.INFO or completion is None:
@@ -69,5 +69,5 @@ def who(operation: Operation) -> str:
 
 
 def cast(operations: Sequence[Operation]) -> str:
-    """'T1 (process 3, ...), T2 (process 4, ...)'"""
+    """Returns text such as 'T1 (process 3, ...), T2 (process 4, ...)'."""
     return "; ".join(f"T{number} ({who(operation)})" for number, operation in enumerate(operations, 1))

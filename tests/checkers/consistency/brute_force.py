@@ -1,4 +1,4 @@
-"""The levels by their definitions, word for word: every order of the writes, every source that a read may have."""
+"""A brute-force oracle that applies each level's definition to every write order and reads-from relation."""
 
 from __future__ import annotations
 

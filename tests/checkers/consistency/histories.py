@@ -1,4 +1,4 @@
-"""Small histories as tables, with concurrency, several keys and modes; and drawn by Hypothesis."""
+"""Builds small multi-key histories from tables, or generates them with Hypothesis."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The levels as graded against their definitions, on generated histories; and that levels nest."""
+"""Compares the graded levels with a brute force on generated histories."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_agrees_with_the_definitions(shape: dict[str, Any], rng: random.Random) 
 
 @pytest.mark.slow
 @shapes
-def test_agrees_with_the_definitions_at_length(shape: dict[str, Any]) -> None:
+def test_agrees_with_the_definitions_on_many_seeds(shape: dict[str, Any]) -> None:
     for seed in range(25_000):
         try:
             compare(random.Random(seed), shape)
@@ -93,7 +93,7 @@ def test_levels_nest(shape: dict[str, Any], rng: random.Random) -> None:
 @shapes
 @settings(max_examples=60)
 @given(rng=randoms)
-def test_contradictions_are_true_and_minimal(shape: dict[str, Any], rng: random.Random) -> None:
+def test_counterexamples_are_true_and_minimal(shape: dict[str, Any], rng: random.Random) -> None:
     """The operations of an anomaly contradict each other without all others, and no more when one is left out."""
     history, restarts = with_nodes(drawn(rng, **shape), rng)
     graded = grade(history, "stale", None, restarts, Budget())
@@ -126,7 +126,7 @@ def _events(operation: Operation) -> list[int]:
 @shapes
 @settings(max_examples=40)
 @given(rng=randoms)
-def test_what_cannot_change_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
+def test_irrelevant_changes_preserve_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
     """Names of values, keys and processes, times, and operations that certainly did not happen mean nothing."""
     history, restarts = with_nodes(drawn(rng, **shape), rng)
     expected = _holds(history, restarts)
@@ -138,7 +138,7 @@ def test_what_cannot_change_the_grade(shape: dict[str, Any], rng: random.Random)
 @shapes
 @settings(max_examples=40)
 @given(rng=randoms)
-def test_fewer_reads_only_ever_allow_more(shape: dict[str, Any], rng: random.Random) -> None:
+def test_removing_reads_never_lowers_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
     history, restarts = with_nodes(drawn(rng, **shape), rng)
     reads = [op for op in history.operations if op.f == "read"]
     if not reads:

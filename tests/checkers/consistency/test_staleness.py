@@ -1,4 +1,4 @@
-"""Staleness: tables, and generated histories against counting by the definition, read by read."""
+"""Tests staleness on examples, and against a direct count on generated histories."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def by_definition(record: Record, read: int) -> int:
 
 @settings(max_examples=60)
 @given(rng=randoms)
-def test_without_indexes_it_is_as_defined(rng: random.Random) -> None:
+def test_staleness_without_indexes_matches_the_definition(rng: random.Random) -> None:
     record, found = measured(drawn(rng, most=12))
     versions = {each.read: each.versions for each in found}
     for read, step in enumerate(record.steps):
@@ -141,7 +141,7 @@ class Log:
 @pytest.mark.parametrize("indexes", [True, False], ids=["with log indexes", "without"])
 @settings(max_examples=60)
 @given(rng=randoms)
-def test_it_is_never_more_than_the_truth_and_just_that_by_index(indexes: bool, rng: random.Random) -> None:
+def test_staleness_is_a_lower_bound_and_exact_with_indexes(indexes: bool, rng: random.Random) -> None:
     """Writes take effect as they are acknowledged here, so that the log has come as far as has been told."""
     log = Log(rng, indexes=indexes)
     record, found = measured(log.run(rng.randint(1, 20)))
@@ -167,7 +167,7 @@ def test_the_summary_counts_fresh_reads_too() -> None:
     )
 
 
-def test_what_is_staler_than_all_buckets_has_one_of_its_own() -> None:
+def test_histogram_has_an_overflow_bucket() -> None:
     rows: list[Row] = [(0, "w", "x", 1, 1, 2), (2, "r", "x", None, 10**6, 10**6 + 1)]
     record, found = measured(history(rows))
     assert summary(record, found, 1)["histogram_ms"][len(BUCKETS_MS)] == [None, 1]

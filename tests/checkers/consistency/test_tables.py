@@ -1,4 +1,4 @@
-"""Hand-made histories: for every level one that satisfies what is below it and not the level itself."""
+"""Example histories that separate each consistency level from the weaker ones."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ GAPS: dict[str, tuple[list[Row], list[Level]]] = {
         ],
         [RYW, MW, WFR],
     ),
-    "a value from nowhere": ([(0, "w", "x", 1), (1, "r", "x", 7)], []),
+    "a value that was never written": ([(0, "w", "x", 1), (1, "r", "x", 7)], []),
     "a value from the future": ([(1, "r", "x", 1), (0, "w", "x", 1)], []),
     "writes that are not linearizable": (
         [(0, "w", "x", 1), (1, "c", "x", [5, 6]), (0, "w", "x", 5), (2, "r", "x", 5)],
@@ -163,7 +163,7 @@ def test_the_levels_reached(rows: list[Row], levels: list[Level]) -> None:
 
 
 @pytest.mark.parametrize(("rows", "levels"), GAPS.values(), ids=GAPS)
-def test_what_is_not_reached_is_told_in_words(rows: list[Row], levels: list[Level]) -> None:
+def test_violated_levels_are_explained(rows: list[Row], levels: list[Level]) -> None:
     invoked = {op.invoked for op in history(rows).operations}
     for level, finding in graded(rows).findings.items():
         if finding.holds is False and level is not EVENTUAL:
@@ -172,15 +172,15 @@ def test_what_is_not_reached_is_told_in_words(rows: list[Row], levels: list[Leve
             assert all(anomaly.operations and invoked.issuperset(anomaly.operations) for anomaly in finding.anomalies)
 
 
-def test_a_contradiction_is_small_and_reads_well() -> None:
+def test_a_counterexample_is_small_and_reads_well() -> None:
     noise: list[Row] = [(5, "w", "z", 1), (5, "r", "z", 1), (6, "w", "x", 8), (6, "r", "x", 8)]
     rows: list[Row] = [*noise, (0, "w", "x", 1), (1, "r", "x", 1), (1, "w", "y", 2), (2, "r", "y", 2), (2, "r", "x", 8)]
     (anomaly,) = graded(rows).findings[WFR].anomalies
     assert anomaly.text == (
         "process 0 wrote 1 to x at 0.010 s; process 1 read 1 from x at 0.012 s, and then process 1 wrote 2 to y at "
         "0.014 s; process 2 read 2 from y at 0.016 s, and then process 2 read 8 from x at 0.018 s, which had been "
-        "replaced by then: process 6 wrote 8 to x at 0.006 s, before the other write was sent at 0.009 s (who sees a "
-        "write must see what its writer had read before)"
+        "replaced by then: process 6 wrote 8 to x at 0.006 s, before the other write was sent at 0.009 s (a "
+        "reader of a write must also see what its writer had read)"
     )
     assert len(anomaly.operations) == 6
 
@@ -226,7 +226,7 @@ def struck(kind: str, begin: float, end: float) -> tuple[list[Event], list[int]]
         ("kill", 0.2, 0.6, False),
     ],
 )
-def test_what_restarts_nodes(kind: str, begin: float, end: float, may_go_back: bool) -> None:
+def test_faults_that_restart_nodes(kind: str, begin: float, end: float, may_go_back: bool) -> None:
     """`restart` kills and starts from its begin to its end, and has no events between."""
     events, found = struck(kind, begin, end)
     assert (MW in reached(grade(History(events), "stale", None, found, Budget()))) == may_go_back
@@ -241,10 +241,10 @@ def test_repeated_values_are_unknown_not_guessed() -> None:
     rows: list[Row] = [*REPEATED, (4, "r", "x", 1), (4, "r", "x", None)]
     findings = graded(rows).findings
     assert [findings[level].holds for level in (RYW, MR, CAUSAL)] == [None, None, None]
-    assert "more than one write" in findings[MR].how
+    assert "several possible writers" in findings[MR].how
 
 
-def test_repeated_values_that_do_not_matter_hide_no_contradiction() -> None:
+def test_repeated_values_that_do_not_matter_hide_no_counterexample() -> None:
     rows: list[Row] = [*REPEATED, (4, "w", "y", 5), (4, "r", "y", None)]
     assert graded(rows).findings[RYW].holds is False
 
@@ -319,7 +319,7 @@ def test_eventual(rows: list[Row], reads: list[Row], holds: bool | None) -> None
     assert holds is not False or "process" in finding.anomalies[0].text
 
 
-def test_without_time_to_catch_up_nothing_is_said_of_the_end() -> None:
+def test_eventual_is_unknown_before_the_history_settles() -> None:
     assert graded([(0, "w", "x", 1), (1, "r", "x", None)]).findings[EVENTUAL].holds is None
     assert graded([(0, "w", "x", 1), (1, "r", "x", None), (1, "r", "x", 1)]).findings[EVENTUAL].holds is True
 
@@ -345,7 +345,7 @@ def judged(rows: list[Row], *promised: Level) -> Result:
         ([*REPEATED, (4, "r", "x", 1), (4, "r", "x", None)], [MR], Verdict.UNKNOWN, False),
     ],
 )
-def test_promises(rows: list[Row], promised: list[Level], verdict: Verdict, more: bool) -> None:
+def test_verdict_follows_the_guarantees(rows: list[Row], promised: list[Level], verdict: Verdict, more: bool) -> None:
     result = judged(rows, *promised)
     assert result.verdict is verdict
     assert bool(result.anomalies) == (verdict is Verdict.INVALID)
@@ -370,7 +370,7 @@ def test_each_mode_is_graded_with_all_writes_and_its_own_reads() -> None:
 
 
 @pytest.mark.parametrize("spends", range(12))
-def test_time_that_runs_out_is_unknown_never_a_pass(spends: int) -> None:
+def test_timeout_is_unknown(spends: int) -> None:
     rows: list[Row] = [(0, "w", "x", 1), (0, "w", "y", 2), (1, "r", "y", 2), (1, "r", "x", None)]
     left = iter([1.0] * spends)
     recording = Recording(history(rows))

@@ -1,4 +1,4 @@
-"""Tries every order. Right because there is nothing clever in it, except that it does not try one situation twice."""
+"""A brute-force oracle that tries every order, with memoization as its only optimization."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks a contradiction: tries every order of it, and finds that none explains it.
+"""Verifies a counterexample by trying every order of its operations.
 
 Like validate.py, this is the small program that has to be right when the clever ones may not be, and shares nothing
 with them. It takes operations as recorded and the invocation indexes of those that are said to contradict each other,

@@ -1,4 +1,4 @@
-"""The fast algorithm, the general search and every order tried agree; witnesses hold; contradictions are minimal."""
+"""Compares the zones algorithm and the general search with a brute force."""
 
 from __future__ import annotations
 
@@ -46,13 +46,13 @@ shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 @shapes
 @given(rng=randoms)
 @settings(max_examples=60)
-def test_all_agree(shape: Shape, rng: random.Random) -> None:
+def test_algorithms_agree_with_brute_force(shape: Shape, rng: random.Random) -> None:
     compare(rng, shape)
 
 
 @pytest.mark.slow
 @shapes
-def test_all_agree_at_length(shape: Shape) -> None:
+def test_algorithms_agree_with_brute_force_on_many_seeds(shape: Shape) -> None:
     for seed in range(15_000):
         try:
             compare(random.Random(seed), shape)
@@ -141,7 +141,7 @@ def anything(found: Sequence[Action]) -> list[Value]:
 @shapes
 @given(rng=randoms)
 @settings(max_examples=40)
-def test_what_cannot_change_the_verdict(shape: Shape, rng: random.Random) -> None:
+def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Random) -> None:
     """Later completions, unknown outcomes and fewer reads only ever allow more; names of values mean nothing."""
     operations = Simulation(rng, shape).run().operations
     valid = check_register(operations, shape.initial).verdict is Verdict.VALID
@@ -157,7 +157,7 @@ def test_what_cannot_change_the_verdict(shape: Shape, rng: random.Random) -> Non
 @shapes
 @given(rng=randoms)
 @settings(max_examples=25)
-def test_what_means_nothing(shape: Shape, rng: random.Random) -> None:
+def test_irrelevant_operations_are_ignored(shape: Shape, rng: random.Random) -> None:
     """Operations that certainly did not happen, times, and which process did it: verdict and contradiction stay."""
     operations = Simulation(rng, shape).run().operations
     result = check_register(operations, shape.initial)

@@ -1,4 +1,4 @@
-"""Certificates: what the validators accept is right, and a little changed it is refused."""
+"""The validators accept correct certificates and reject corrupted ones."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ ONE_AFTER_ANOTHER: list[Row] = [(0, "w", 1, 0, 1), (1, "r", 1, 2, 3), (0, "w", 2
         ([0, 2, 5], "the core is not a set of operations that may have happened"),
     ],
 )
-def test_a_contradiction_is_looked_at(core: Sequence[int], why: str | None) -> None:
+def test_counterexample_validator(core: Sequence[int], why: str | None) -> None:
     assert core_flaw(operations(STALE), core, None) == why
 
 
@@ -47,7 +47,7 @@ def test_a_contradiction_is_looked_at(core: Sequence[int], why: str | None) -> N
         ([2, 0, 4, 6], "operation 0 had returned before 2 was invoked"),
     ],
 )
-def test_a_witness_is_looked_at(order: Sequence[int], why: str | None) -> None:
+def test_witness_validator(order: Sequence[int], why: str | None) -> None:
     assert flaw(operations(ONE_AFTER_ANOTHER), order, None) == why
 
 
@@ -62,19 +62,19 @@ LONG = Shape(least_operations=500, most_operations=700, wrong=0.002)
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 @given(rng=randoms)
 @settings(max_examples=25)
-def test_every_answer_has_one(shape: Shape, rng: random.Random) -> None:
+def test_every_verdict_has_a_certificate(shape: Shape, rng: random.Random) -> None:
     certified(Simulation(rng, shape).run(), shape.initial, rng)
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_every_answer_on_a_long_history_has_one(seed: int) -> None:
+def test_long_histories_have_certificates(seed: int) -> None:
     rng = random.Random(seed)
     certified(Simulation(rng, LONG).run(), None, rng)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shape", [*SHAPES.values(), LONG], ids=[*SHAPES, "long"])
-def test_every_answer_has_one_at_length(shape: Shape) -> None:
+def test_every_verdict_has_a_certificate_on_many_seeds(shape: Shape) -> None:
     for seed in range(500 if shape is LONG else 10_000):
         rng = random.Random(seed)
         certified(Simulation(rng, shape).run(), shape.initial, rng)
@@ -118,7 +118,7 @@ def spoilt_core_is_refused(
         assert core_flaw(ops, [*core, rng.choice(others)], initial, *where) is not None
 
 
-def test_what_was_sent_while_the_core_was_open_counts() -> None:
+def test_operations_concurrent_with_the_core_count() -> None:
     """The first contradiction shows at 20, when the compare-and-set from 1 to 3 is still open: what is sent until it
     returns may explain it."""
     rows: list[Row] = [
@@ -138,11 +138,11 @@ def test_what_was_sent_while_the_core_was_open_counts() -> None:
     )
 
 
-def test_a_contradiction_that_is_too_large_is_not_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_counterexample_that_is_too_large_is_not_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.checkers.linearizability.refute.MOST_STEPS", 2)
     assert core_flaw(operations(STALE), [0, 2, 4], None) == "more than 2 steps would have to be tried"
 
 
-def test_a_register_s_answer_has_one_too() -> None:
+def test_single_register_result_has_a_certificate() -> None:
     assert list(check_register(operations(ONE_AFTER_ANOTHER)).witness or ()) == [0, 2, 4, 6]
     assert check_register(operations(STALE)).anomalies[0].operations == [0, 2, 4]

@@ -1,4 +1,4 @@
-"""All keys together: merging, budgets, parallel maps."""
+"""Tests merging of per-key results, time limits and parallel checking."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ WITH_SEARCH = "just-in-time search (Wing and Gong, Lowe): 1 key (1 may have been
         ({"a": REPEATING}, Verdict.VALID, WITH_SEARCH),
     ],
 )
-def test_keys_together(keys: dict[str, list[Row]], verdict: Verdict, algorithm: str | None) -> None:
+def test_results_of_keys_are_merged(keys: dict[str, list[Row]], verdict: Verdict, algorithm: str | None) -> None:
     result = Linearizability().check(recording(**keys), Budget())
     assert (result.verdict, result.algorithm) == (verdict, algorithm)
     assert list(result.details["keys"]) == list(keys)
@@ -69,7 +69,7 @@ def test_keys_can_go_to_other_processes() -> None:
     assert Linearizability().check(recording(**keys), budget) == Linearizability().check(recording(**keys), Budget())
 
 
-def test_out_of_time_is_said() -> None:
+def test_timeout_is_reported() -> None:
     with pytest.raises(OutOfTime):
         check_register(operations(REPEATING), None, Budget(seconds_left=lambda: 0.0))
 

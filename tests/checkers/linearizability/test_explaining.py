@@ -1,4 +1,4 @@
-"""Long histories in which values repeat, with one wrong answer: what is shown is small, needed, and found in few tries.
+"""Counterexamples in long histories with repeated values are small and cheap to find.
 
 Time is measured in benchmarks/check_explaining.py; here it is counted in actions that are gone through.
 """
@@ -21,7 +21,7 @@ REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 v
 
 
 @pytest.mark.parametrize("kind", REPEATING)
-def test_what_is_shown_is_needed(kind: str) -> None:
+def test_counterexamples_are_minimal(kind: str) -> None:
     shown = [contradiction(kind, operations=200, seed=seed) for seed in range(12)]
     assert any(shown), "some wrong answer has to make a contradiction"
     assert max(map(len, shown)) <= 12
@@ -29,7 +29,7 @@ def test_what_is_shown_is_needed(kind: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-def test_what_is_shown_is_needed_at_length(kind: str) -> None:
+def test_counterexamples_are_minimal_on_many_seeds(kind: str) -> None:
     for seed in range(300):
         contradiction(kind, operations=300, seed=seed)
 
@@ -49,7 +49,7 @@ def contradiction(kind: str, operations: int, seed: int) -> Sequence[int]:
     return anomaly.operations
 
 
-def test_tries_end() -> None:
+def test_shrinking_budget_is_enforced() -> None:
     """Whatever is hard is given up, and then all the rest."""
 
     def hard(_: Sequence[object], budget: Budget) -> bool:

@@ -1,4 +1,4 @@
-"""Many keys judged at once are judged as each by itself: the verdict, the words, the anomalies, the certificates."""
+"""Checking keys in batches gives the same results as checking them separately."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def one_by_one(events: Sequence[Event], initial: Any) -> Any:
 
 
 @pytest.mark.parametrize("seed", range(120))
-def test_judged_as_one_by_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batched_and_separate_checks_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(many_keys, "TOGETHER", rng.choice([5, 50, 10_000]))
     monkeypatch.setattr(many_keys, "MOST", rng.choice([8, 10_000]))
@@ -76,7 +76,7 @@ def test_judged_as_one_by_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> Non
         assert flaw(operations[key], witness, initial) is None
 
 
-def test_only_odd_keys_are_looked_at_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_problem_keys_are_checked_separately(monkeypatch: pytest.MonkeyPatch) -> None:
     """Those that are wrong, and whose values repeat: else it would be right, and slow."""
     rng = random.Random(5)
     events = list(mixed(rng, [Shape(), Shape(wrong=0.1), Shape(distinct=False)], 300))

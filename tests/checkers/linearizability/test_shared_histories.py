@@ -1,4 +1,4 @@
-"""Histories that others recorded, with the verdicts that others gave."""
+"""Compares verdicts with those published for histories recorded by other tools."""
 
 from __future__ import annotations
 

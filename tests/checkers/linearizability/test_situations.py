@@ -1,4 +1,4 @@
-"""What is known of one moment: it is true, and what contradicts it does so for a brute force too."""
+"""Verifies counterexamples that start from a set of possible states against a brute force."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_each_operation_is_needed(shape: Shape) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
-def test_each_operation_is_needed_at_length(shape: Shape) -> None:
+def test_each_operation_is_needed_on_many_seeds(shape: Shape) -> None:
     assert contradictions(shape, 20_000) > 1_000
 
 
@@ -74,13 +74,13 @@ def from_one_moment(ops: Sequence[Operation], found: Sequence[Action], outcome: 
 
 
 @pytest.mark.parametrize("shape", RIGHT.values(), ids=RIGHT.keys())
-def test_what_is_known_is_true(shape: Shape) -> None:
+def test_possible_states_are_sound(shape: Shape) -> None:
     what_is_known_is_true(shape, 150)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shape", RIGHT.values(), ids=RIGHT.keys())
-def test_what_is_known_is_true_at_length(shape: Shape) -> None:
+def test_possible_states_are_sound_on_many_seeds(shape: Shape) -> None:
     what_is_known_is_true(shape, 20_000)
 
 
@@ -120,7 +120,7 @@ def as_told(known: Known, moment: int) -> dict[str, Any]:
     return {"event": moment, "situations": [told(*each) for each in known.situations]}
 
 
-def test_what_was_over_is_no_part_of_it() -> None:
+def test_completed_operations_are_omitted() -> None:
     rows: list[Row] = [(0, "w", 1, 0, 1), (1, "r", 2, 2, 3)]
     known = {"event": 2, "situations": [{"held": 1, "happened": [], "perhaps": []}]}
     assert core_flaw(operations(rows), [2], None, known=known) is None

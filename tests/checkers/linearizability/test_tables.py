@@ -1,4 +1,4 @@
-"""Small histories, literal verdicts: what is valid, what is not, and in which words."""
+"""Example register histories with their expected verdicts and descriptions."""
 
 from __future__ import annotations
 
@@ -70,14 +70,15 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         [(1, "r", 1, 0, 1), (0, "w", 1, 2, 3)],
         "read-from-future",
         [0],
-        "process 1 read 1 at 0.001 s, before process 0's write of 1 was sent at 0.002 s, the first of that value (if "
-        "it was there from the beginning: --initial 1)",
+        "process 1 read 1 at 0.001 s, before process 0's write of 1 was sent at 0.002 s, the first write of "
+        "that value (if that is the initial value, use --initial 1)",
     ),
     "old after new": (
         [(3, "w", 41, 0, 1), (3, "w", 52, 2, 3), (7, "r", 41, 4, 5), (7, "r", 52, 6, 7)],
         "stale-read",
         [0, 2, 4],
-        "process 7 read 41 at 0.005 s, after process 3's write of 52 had been acknowledged at 0.003 s; that was begun "
+        "process 7 read 41 at 0.005 s, after process 3's write of 52 had been acknowledged at 0.003 s; that "
+        "was invoked "
         "at 0.002 s, after process 3's write of 41 had been acknowledged at 0.001 s",
     ),
     "going back between two reads": (
@@ -118,20 +119,20 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         [(0, "w", 1, 0, 1), (1, "m", [1, 2, 1], 2, 3)],
         "cas-refused-match",
         [2],
-        "process 1's compare-and-set from 1 to 2 answered at 0.003 s that it did not match, but saw 1",
+        "process 1's compare-and-set from 1 to 2 reported a mismatch at 0.003 s, but saw 1",
     ),
     "replaced what was gone": (
         [(0, "w", 1, 0, 1), (0, "w", 2, 2, 3), (1, "c", [1, 3], 4, 5)],
         "stale-cas",
         [0, 2, 4],
-        "process 1 replaced 1 by 3 at 0.005 s, after process 0's write of 2 had been acknowledged at 0.003 s; that was "
-        "begun at 0.002 s, after process 0's write of 1 had been acknowledged at 0.001 s",
+        "process 1 replaced 1 by 3 at 0.005 s, after process 0's write of 2 had been acknowledged at 0.003 "
+        "s; that was invoked at 0.002 s, after process 0's write of 1 had been acknowledged at 0.001 s",
     ),
     "two reads that disagree": (
         [(0, "w", 1, 0, 5), (1, "w", 2, 1, 4), (2, "r", 1, 6, 9), (3, "r", 2, 7, 8)],
         "not-linearizable",
         [0, 1, 4, 5],
-        "no order explains these together: process 0's write of 1 (0.000 s to 0.005 s); process 1's write of 2 "
+        "these operations have no valid order: process 0's write of 1 (0.000 s to 0.005 s); process 1's write of 2 "
         "(0.001 s to 0.004 s); process 2 read 1 (0.006 s to 0.009 s); process 3 read 2 (0.007 s to 0.008 s)",
     ),
     "repeated, and seen too late": (
@@ -145,15 +146,14 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         [(0, "r", 0, 0, 1), (1, "w", 0, 2, 3, "fail")],
         "read-of-never-written-value",
         [0],
-        "process 0 read 0 at 0.001 s, but nobody had written 0 by then (if it was there from the beginning: --initial "
-        "0)",
+        "process 0 read 0 at 0.001 s, but nobody had written 0 by then (if that is the initial value, use --initial 0)",
     ),
     "replaced at the beginning": (
         [(0, "c", ["a b", 1], 0, 1)],
         "read-of-never-written-value",
         [0],
-        'process 0 replaced "a b" by 1 at 0.001 s, but nobody had written "a b" by then (if it was there from the '
-        "beginning: --initial '\"a b\"')",
+        'process 0 replaced "a b" by 1 at 0.001 s, but nobody had written "a b" by then '
+        "(if that is the initial value, use --initial '\"a b\"')",
     ),
     "replaced twice, written again since": (
         [
@@ -178,7 +178,8 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         ],
         "not-linearizable",
         [8, 9],
-        "whatever was there at 0.010 s, no order explains these together: process 2 read 1 (0.010 s to 0.013 s); "
+        "whatever the value was at 0.010 s, these operations have no valid order: process 2 read 1 (0.010 s "
+        "to 0.013 s); "
         "process 3 read 2 (0.011 s to 0.012 s)",
     ),
 }

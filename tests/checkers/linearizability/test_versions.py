@@ -1,4 +1,4 @@
-"""Registers whose values are [version value]: what is recognised, and beside every order of versions and values."""
+"""Tests detection and checking of [version value] registers."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_invalid(calls: Sequence[Call], kind: str, needed: Sequence[int], text: 
         [(0, "write", [None, 3], 0, 1, None), (1, "read", None, 2, 3, [1, 3])],
     ],
 )
-def test_what_is_left_open_is_refused(calls: Sequence[Call]) -> None:
+def test_ambiguous_histories_are_rejected(calls: Sequence[Call]) -> None:
     with pytest.raises(NotARegister, match="version"):
         check(calls)
 
@@ -142,7 +142,7 @@ def simulated(rng: random.Random) -> list[Call]:
 
 
 @pytest.mark.parametrize("seeds", [range(300), pytest.param(range(300, 30_000), marks=pytest.mark.slow)])
-def test_beside_every_order(seeds: range) -> None:
+def test_agrees_with_brute_force(seeds: range) -> None:
     verdicts = set()
     for seed in seeds:
         recorded = history(simulated(random.Random(seed)))
@@ -173,7 +173,7 @@ def test_a_table_has_versions_where_its_operations_do(seed: int) -> None:
     assert answer(Operations.of(tuple(pair(recorded)))) == expected
 
 
-def test_compare_and_sets_from_null_are_told_without_making_operations(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cas_from_null_is_recognized_without_creating_operations(monkeypatch: pytest.MonkeyPatch) -> None:
     """A long history of them is judged as fast as any."""
     calls: list[Call] = [(0, "cas", [None, 1], 0, 1, [None, 1]), (0, "cas", [1, None], 2, 3, [1, None])]
     later = [(p, f, asked, begin + 4 * at, end + 4 * at, a) for at in range(50) for p, f, asked, begin, end, a in calls]

@@ -1,4 +1,4 @@
-"""Values that stay in arrays mean what they mean as objects, wherever the lines have the plain shape."""
+"""Integer values give the same results in arrays as in Python objects."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def of_lines(events: Sequence[Event], change: Callable[[Any], Any]) -> Operation
 
 @pytest.mark.parametrize("change", VALUES)
 @pytest.mark.parametrize("seed", range(60))
-def test_judged_as_objects_are(seed: int, change: Callable[[Any], Any]) -> None:
+def test_arrays_and_objects_give_the_same_verdict(seed: int, change: Callable[[Any], Any]) -> None:
     rng = random.Random(seed)
     operations = of_lines(Simulation(rng, SHAPES[seed % len(SHAPES)]).run().events, change)
     initial = rng.choice([None, change(1), "x"])

@@ -1,4 +1,4 @@
-"""Checks a witness: the small program that has to be right when the clever ones may not be.
+"""Verifies a linearization by replaying it, independently of the checker.
 
 Shares nothing with the algorithms, not even their notion of an action: it takes operations as recorded and a list
 of their invocation indexes in the claimed order, and replays it."""

@@ -1,4 +1,4 @@
-"""The fast algorithms, the general search and every order tried agree; both certificates hold."""
+"""Compares the specialized algorithms and the general search with a brute force."""
 
 from __future__ import annotations
 
@@ -64,13 +64,13 @@ shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 @shapes
 @given(rng=randoms)
 @settings(max_examples=10)
-def test_all_agree(shape: Shape, rng: random.Random) -> None:
+def test_algorithms_agree_with_brute_force(shape: Shape, rng: random.Random) -> None:
     compare(rng, shape)
 
 
 @pytest.mark.slow
 @shapes
-def test_all_agree_at_length(shape: Shape) -> None:
+def test_algorithms_agree_with_brute_force_on_many_seeds(shape: Shape) -> None:
     for seed in range(4_000):
         try:
             compare(random.Random(seed), shape)
@@ -79,7 +79,7 @@ def test_all_agree_at_length(shape: Shape) -> None:
 
 
 @pytest.mark.parametrize("model", ["fifo-queue", "stack"])
-def test_an_attempt_is_right_wherever_it_succeeds(model: str) -> None:
+def test_greedy_witnesses_are_valid(model: str) -> None:
     """Many operations at once, elements that repeat, drains among all of them."""
     shape = Shape(model, repeats=True, unknown=0.05, least_operations=12, most_operations=20, balance=0.6, drains=0.3)
     found = 0
@@ -92,7 +92,7 @@ def test_an_attempt_is_right_wherever_it_succeeds(model: str) -> None:
     assert found > 150
 
 
-def test_an_attempt_adds_nothing_twice() -> None:
+def test_greedy_applies_each_push_once() -> None:
     """Who takes one of three equal elements changes which of them has to be below the others."""
     pushes = [(0, "push", 3, 3, 0, 6), (1, "push", 3, 3, 1, 7), (2, "push", 3, 3, 2, 4)]
     pops = [(3, "pop", None, 3, 3, 11), (2, "pop", None, 3, 5, 13), (0, "pop", None, 3, 10, 15)]
@@ -111,13 +111,13 @@ longer = pytest.mark.parametrize("shape", LONGER.values(), ids=LONGER.keys())
 
 
 @longer
-def test_contradictions_hold_without_the_beginning(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncated_counterexamples_are_valid(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
     cut_off(shape, 12, monkeypatch)
 
 
 @pytest.mark.slow
 @longer
-def test_contradictions_hold_without_the_beginning_at_length(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncated_counterexamples_are_valid_on_many_seeds(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
     assert cut_off(shape, 400, monkeypatch) > 20
 
 

@@ -1,4 +1,4 @@
-"""All objects of a history together, by the library call and by the checker; what must not change a verdict."""
+"""Tests the object checker on several keys, long histories and verdict-preserving changes."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ def recording(**keys: Sequence[Row]) -> Recording:
         ({"a": REPEATING}, Verdict.VALID, AT_ONCE.format("1 key")),
     ],
 )
-def test_keys_together(keys: dict[str, list[Row]], verdict: Verdict, algorithm: str | None) -> None:
+def test_results_of_keys_are_merged(keys: dict[str, list[Row]], verdict: Verdict, algorithm: str | None) -> None:
     result = ObjectLinearizability("fifo-queue").check(recording(**keys), Budget())
     assert (result.verdict, result.algorithm) == (verdict, algorithm)
     assert [anomaly.key for anomaly in result.anomalies] == [key for key, rows in keys.items() if rows is BAD]
     assert [*result.witnesses] == [key for key, rows in keys.items() if rows is not BAD]
 
 
-def test_what_is_handed_to_the_map_pickles() -> None:
+def test_parallel_tasks_can_be_pickled() -> None:
     def through_pickle(function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
         again = pickle.loads(pickle.dumps(function))
         return iter([pickle.loads(pickle.dumps(again(pickle.loads(pickle.dumps(item))))) for item in items])
@@ -79,7 +79,7 @@ def test_out_of_time_is_unknown() -> None:
         check_object("mutex", operations([(0, "acquire", None, None, 0, 1)]), budget=late)
 
 
-def test_a_contradiction_outlives_its_time() -> None:
+def test_timeout_while_shrinking_keeps_the_anomaly() -> None:
     """What has been found is told, if less shrunk."""
     left = iter([1.0, 1.0])
     budget = Budget(seconds_left=lambda: next(left, 0.0))
@@ -104,19 +104,19 @@ class Switch(Model):
         return (not state,) if call.output in (UNKNOWN, not state) else ()
 
 
-def test_a_model_of_ones_own() -> None:
+def test_custom_model() -> None:
     on_off: list[Row] = [(0, "flip", None, True, 0, 1), (0, "flip", None, False, 2, 3)]
     assert check_object(Switch(), operations(on_off)).witness == [0, 2]
     (anomaly,) = check_object(Switch(), operations([*on_off, (1, "flip", None, False, 4, 5)])).anomalies
     assert (anomaly.operations, anomaly.details["minimal"]) == ([2, 4], True)
     assert anomaly.text == (
-        "no order explains these together: process 0 did flip false (0.002 s to 0.003 s); "
+        "these operations have no valid order: process 0 did flip false (0.002 s to 0.003 s); "
         "process 1 did flip false (0.004 s to 0.005 s)"
     )
 
 
 @pytest.mark.parametrize("model", MODELS)
-def test_every_model_can_be_asked_for(model: str) -> None:
+def test_every_model_is_available_by_name(model: str) -> None:
     assert ROWS[model].functions == MODELS[model].functions
     assert check(History([]), model).verdict is Verdict.VALID
 
@@ -133,7 +133,7 @@ def test_the_library_refuses_in_one_sentence() -> None:
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 @given(rng=randoms)
 @settings(max_examples=10)
-def test_what_cannot_change_the_verdict(shape: Shape, rng: random.Random) -> None:
+def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Random) -> None:
     """Later completions, unknown outcomes, fewer observations only ever allow more; what certainly did not happen, when
     it was, and the names of processes and values mean nothing."""
     ops = Simulation(rng, shape).run().operations
@@ -205,7 +205,7 @@ def test_long_histories_with_unknown_operations(shape: Shape, seed: int, monkeyp
 
 
 @pytest.mark.parametrize("model", ["fifo-queue", "stack"])
-def test_long_histories_with_a_few_elements_again(model: str) -> None:
+def test_long_histories_with_repeated_elements(model: str) -> None:
     """One in twenty has been there just before."""
     rng = random.Random(1)
     shape = Shape(model, unknown=0.0, drains=0.0, least_operations=400, most_operations=400, most_processes=8)
@@ -241,7 +241,7 @@ def _spoilt(ops: Sequence[Operation], rng: random.Random) -> Sequence[Operation]
     return changed
 
 
-def test_an_element_that_had_been_taken_out_before_the_cut_is_told_of() -> None:
+def test_removal_before_the_cut_is_mentioned() -> None:
     rows = [(0, "push", at % 3, at % 3, 2 * at, 2 * at + 1) for at in range(12)]
     rows += [(0, "pop", None, at % 3, 200 - 2 * at, 201 - 2 * at) for at in range(12)]
     rows += [(1, "pop", None, 1, 300, 301), (1, "push", 1, 1, 302, 303)]

@@ -1,4 +1,4 @@
-"""Sets whose reads stand beside removes: one element alone tells what is wrong; and elements that are no atoms."""
+"""Tests sets with both full reads and removes, and with compound elements."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def one_after_another(*steps: tuple[str, Any, Any]) -> list[Row]:
     return [(0, f, asked, answered, 2 * at, 2 * at + 1) for at, (f, asked, answered) in enumerate(steps)]
 
 
-def test_a_long_history_is_told_by_one_element() -> None:
+def test_long_history_shrinks_to_one_element() -> None:
     steps: list[tuple[str, Any, Any]] = []
     inside: list[int] = []
     for element in range(100):

@@ -1,4 +1,4 @@
-"""Small histories of every object, literal verdicts: what is valid, what is not, and in which words."""
+"""Example histories of each object with their expected verdicts and descriptions."""
 
 from __future__ import annotations
 
@@ -216,7 +216,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [*TWO_IN, (3, "dequeue", None, 9, 4, 5), (3, "dequeue", None, 7, 6, 7)],
         "overtaken",
         [0, 4],
-        "process 3 dequeued 9 at 0.005 s, before process 3's dequeue was sent at 0.006 s (it answered 7), "
+        "process 3 dequeued 9 at 0.005 s, before process 3's dequeue was sent at 0.006 s (it returned 7), "
         f"{ORDER_OF_TWO}",
     ),
     "one is lost": (
@@ -231,14 +231,14 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [*TWO_IN, (0, "enqueue", 8, 8, 4, 5), (1, "dequeue", None, None, 6, 7, "info"), (3, "dequeue", None, 8, 8, 9)],
         "not-linearizable",
         [0, 2, 8],
-        "no order explains these together: process 0 enqueued 7",
+        "these operations have no valid order: process 0 enqueued 7",
     ),
     "not empty": (
         "fifo-queue",
         [(0, "enqueue", 7, 7, 0, 1), (1, "dequeue", None, None, 2, 3), (1, "dequeue", None, 7, 4, 5)],
         "not-empty",
         [0, 2],
-        "process 1 found the queue empty (0.002 s to 0.003 s), though there was something inside: process "
+        "process 1 found the queue empty (0.002 s to 0.003 s), though it held an element: process "
         "0's enqueue of "
         "7 had been acknowledged at 0.001 s, and process 1's dequeue was sent at 0.004 s",
     ),
@@ -253,15 +253,15 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "not-empty",
         [0, 2, 3],
-        "process 1 found the queue empty (0.002 s to 0.009 s), though there was something inside: ",
+        "process 1 found the queue empty (0.002 s to 0.009 s), though it held an element: ",
     ),
     "a drain left something": (
         "fifo-queue",
         [*TWO_IN, (1, "drain", None, [7], 4, 5)],
         "not-empty",
         [2, 4],
-        "process 1 drained [7] (0.004 s to 0.005 s), though there was more inside: process 0's enqueue of 9 had been "
-        "acknowledged at 0.003 s, and nobody is known to have taken it out",
+        "process 1 drained [7] (0.004 s to 0.005 s), though it held other elements: process 0's enqueue of 9 had been "
+        "acknowledged at 0.003 s, and no operation is known to have removed it",
     ),
     "not empty while a drain took something else": (
         "unordered-queue",
@@ -273,8 +273,8 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "not-empty",
         [0, 3],
-        "process 1 found the queue empty (0.003 s to 0.004 s), though there was something inside: process 3's enqueue "
-        "of 1 had been acknowledged at 0.001 s, and nobody is known to have taken it out",
+        "process 1 found the queue empty (0.003 s to 0.004 s), though it held an element: process 3's enqueue "
+        "of 1 had been acknowledged at 0.001 s, and no operation is known to have removed it",
     ),
     "a drain beside the enqueues of all that it took": (
         "fifo-queue",
@@ -285,14 +285,14 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "not-empty",
         [0, 8],
-        "process 9 drained [2,3,4,5,6,7] (0.010 s to 0.040 s), though there was more inside: process 1's enqueue of 1",
+        "process 9 drained [2,3,4,5,6,7] (0.010 s to 0.040 s), though it held other elements: process 1's enqueue of 1",
     ),
     "a drain skips the oldest element": (
         "fifo-queue",
         [(3, "enqueue", 1, 1, 0, 1), (2, "drain", None, [2], 2, 9), (3, "enqueue", 2, 2, 5, 6)],
         "not-empty",
         [0, 2],
-        "process 2 drained [2] (0.002 s to 0.009 s), though there was more inside",
+        "process 2 drained [2] (0.002 s to 0.009 s), though it held other elements",
     ),
     "a drain returns an element that was already dequeued": (
         "unordered-queue",
@@ -331,9 +331,9 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [(0, "push", 1, 1, 0, 1), (1, "pop", None, None, 4, 5)],
         "not-empty",
         [0, 2],
-        "process 1 found the stack empty (0.004 s to 0.005 s), though there was something inside: process "
+        "process 1 found the stack empty (0.004 s to 0.005 s), though it held an element: process "
         "0's push of 1 "
-        "had been acknowledged at 0.001 s, and nobody is known to have taken it out",
+        "had been acknowledged at 0.001 s, and no operation is known to have removed it",
     ),
     "an added element is missed": (
         "set",
@@ -374,7 +374,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [(0, "add", 1, 1, 0, 9), (1, "add", 2, 2, 1, 8), (2, "read", None, [1], 2, 3), (3, "read", None, [2], 4, 5)],
         "not-linearizable",
         [2, 4],
-        "no order explains these together: process 2 read [1] (0.002 s to 0.003 s); process 3 read [2] "
+        "these operations have no valid order: process 2 read [1] (0.002 s to 0.003 s); process 3 read [2] "
         "(0.004 s to 0.005 s)",
     ),
     "no such sum": (
@@ -382,7 +382,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [(0, "add", 1, 1, 0, 1), (0, "add", 5, 5, 2, 9), (1, "read", None, 2, 3, 4)],
         "not-linearizable",
         [3],
-        "nothing explains that process 1 read 2 (0.003 s to 0.004 s)",
+        "process 1 read 2 (0.003 s to 0.004 s), which no valid order allows",
     ),
     "half of a transaction": (
         "multi-register",
@@ -392,7 +392,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "not-linearizable",
         [2],
-        "nothing explains that process 1 read x = 1, read y = null (0.002 s to 0.003 s)",
+        "process 1 read x = 1, read y = null (0.002 s to 0.003 s), which no valid order allows",
     ),
     "two hold a mutex": (
         "mutex",
@@ -420,7 +420,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "not-linearizable",
         [0, 2, 6],
-        "no order explains these together: process 0 acquired the lock",
+        "these operations have no valid order: process 0 acquired the lock",
     ),
     "a token that did not grow": (
         "fenced-mutex",
@@ -493,13 +493,13 @@ def test_initial_values(model: str, initial: Any, row: Row) -> None:
         ("multi-register", [(0, "txn", [["r", "x", None]], [["r", "x", 1]], 0, 1)], """'{"x":1}'"""),
     ],
 )
-def test_a_hint_at_the_beginning_is_true(model: str, rows: Sequence[Row], hint: str | None) -> None:
+def test_initial_value_hint_is_correct(model: str, rows: Sequence[Row], hint: str | None) -> None:
     (anomaly,) = check_object(model, operations(rows)).anomalies
-    told = f" (if it was there from the beginning: --initial {hint})"
+    told = f" (if that is the initial value, use --initial {hint})"
     assert anomaly.text.endswith(told) if hint else "--initial" not in anomaly.text
 
 
-def test_a_reason_is_no_operation_that_came_later() -> None:
+def test_explanation_omits_later_operations() -> None:
     rows: list[Row] = [(0, "dequeue", None, 4, 0, 1), (0, "enqueue", 4, 4, 2, 3, "fail")]
     (anomaly,) = check_object("fifo-queue", operations(rows)).anomalies
     assert anomaly.text.startswith("process 0 dequeued 4 at 0.001 s, but nobody had added 4 by then")

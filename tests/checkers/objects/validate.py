@@ -1,4 +1,4 @@
-"""Checks both certificates: the small program that has to be right when the clever ones may not be.
+"""Verifies linearizations and counterexamples independently of the checker.
 
 Shares nothing with models and algorithms: objects are plain lists and numbers here, and every order is tried.
 

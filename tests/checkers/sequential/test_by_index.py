@@ -1,4 +1,4 @@
-"""Sequential reads by log index: tables, and generated histories against trying every place for unknown writes."""
+"""Tests the log-index checkers on examples, and against a brute force on generated histories."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_one_index_for_two_writes() -> None:
     assert [anomaly.kind for anomaly in result.anomalies] == ["shared-index", "write-order"]
 
 
-def test_an_answer_without_an_index_is_unknown() -> None:
+def test_response_without_an_index_is_unknown() -> None:
     result = SequentialByIndex().check(Recording(history([(0, "w", "x", 1, "ok", None)])), Budget())
     assert result.verdict is Verdict.UNKNOWN
 
@@ -167,7 +167,7 @@ MODES: dict[str, tuple[list[Row], set[str], set[str], set[str]]] = {
 
 
 @pytest.mark.parametrize(("rows", "linearizable", "sequential", "stale"), MODES.values(), ids=MODES)
-def test_each_mode_by_what_it_promises(
+def test_each_mode_is_checked_against_its_guarantee(
     rows: list[Row], linearizable: set[str], sequential: set[str], stale: set[str]
 ) -> None:
     judges = (LinearizableByIndex(), SequentialByIndex(), StaleByIndex())
@@ -177,7 +177,7 @@ def test_each_mode_by_what_it_promises(
 
 
 @pytest.mark.parametrize("judge", [LinearizableByIndex(), StaleByIndex()], ids=lambda judge: judge.name)
-def test_where_no_index_is_reported_nothing_is_judged(judge: Any) -> None:
+def test_check_is_skipped_without_indexes(judge: Any) -> None:
     rows: list[Row] = [(0, "w", "x", 1, "ok", None), (0, "r", "x", None, "ok", None)]
     result = judge.check(Recording(history(rows)), Budget())
     assert (result.verdict, result.operations) == (Verdict.VALID, 0)
@@ -218,7 +218,7 @@ def claimed_histories(draw: st.DrawFn) -> History:
 @pytest.mark.slow
 @settings(max_examples=100_000)
 @given(claimed_histories())
-def test_agrees_with_every_placement_at_length(recorded: History) -> None:
+def test_agrees_with_every_placement_on_many_seeds(recorded: History) -> None:
     result = SequentialByIndex().check(Recording(recorded), Budget())
     assert (result.verdict is Verdict.VALID) == brute_force(list(recorded.operations))
 
@@ -277,7 +277,7 @@ def _never_back(operations: list[Operation], at: dict[int, int | None]) -> bool:
     return True
 
 
-def test_an_object_that_stands_alone_has_no_name() -> None:
+def test_description_omits_a_missing_key() -> None:
     rows: list[Row] = [(0, "w", "x", 1, "ok", 5), (1, "r", "x", None, "ok", 5), (0, "m", "x", [7, 8, 3], "ok", 5)]
     alone = history([(process, f, None, *rest) for process, f, _, *rest in rows])  # type: ignore[misc]
     assert [describe(operation) for operation in alone.operations] == [

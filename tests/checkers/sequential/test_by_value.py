@@ -70,7 +70,7 @@ INVALID: dict[str, tuple[list[Row], int]] = {
         4,
     ),
     "refused though it matched": ([(0, "w", "x", 1, "ok", None), (0, "m", "x", [1, 2, 1], "ok", None)], 1),
-    "a value from nowhere": ([(0, "w", "x", 1, "ok", None), (1, "r", "x", 7, "ok", None)], 1),
+    "a value that was never written": ([(0, "w", "x", 1, "ok", None), (1, "r", "x", 7, "ok", None)], 1),
 }
 
 
@@ -81,7 +81,7 @@ def test_valid(rows: list[Row]) -> None:
 
 
 @pytest.mark.parametrize(("rows", "needed"), INVALID.values(), ids=INVALID)
-def test_invalid_with_a_minimal_contradiction(rows: list[Row], needed: int) -> None:
+def test_invalid_with_a_minimal_counterexample(rows: list[Row], needed: int) -> None:
     padding: list[Row] = [(9, "w", "z", 1, "ok", None), (8, "r", "z", 1, "ok", None)]
     result = SequentialByValue().check(Recording(history([*padding, *rows])), Budget())
     assert result.verdict is Verdict.INVALID
@@ -117,7 +117,7 @@ def test_agrees_with_every_interleaving(recorded: History) -> None:
 @pytest.mark.slow
 @settings(max_examples=100_000)
 @given(small_histories)
-def test_agrees_with_every_interleaving_at_length(recorded: History) -> None:
+def test_agrees_with_every_interleaving_on_many_seeds(recorded: History) -> None:
     expected = Verdict.VALID if brute_force(recorded.operations) else Verdict.INVALID
     assert SequentialByValue().check(Recording(recorded), Budget()).verdict is expected
 

@@ -1,5 +1,4 @@
-"""Tries every serial order. Right because there is nothing clever in it, except that it does not try one situation
-twice."""
+"""A brute-force oracle that tries every serial order, with memoization as its only optimization."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which isolation levels explain a history: tries every order of versions, with every choice of unknown transactions.
+"""A brute-force oracle that tries every version order and every outcome of indeterminate transactions.
 
 After Adya's definitions, word by word: a level holds if some order of the versions of each key, and some choice of
 which unknown transactions happened, leave no phenomenon that the level forbids. Right because there is nothing clever

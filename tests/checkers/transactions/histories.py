@@ -1,4 +1,4 @@
-"""Histories of transactions, written short.
+"""A compact notation for transactional histories.
 
 A line is one transaction: process, when it ran, its steps: `0 1-4 ax1 rx1,2 ry` is process 0's, invoked at 1 and
 answered at 4, that appended 1 to x, read [1, 2] from x and [] from y. `1-` is unknown, `1-4!` failed. For registers

@@ -1,4 +1,4 @@
-"""Databases in a few lines, each with the isolation that it promises, and histories of clients that use them."""
+"""Minimal databases at several isolation levels, and simulated clients that produce histories."""
 
 from __future__ import annotations
 

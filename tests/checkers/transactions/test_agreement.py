@@ -1,5 +1,4 @@
-"""What is called invalid has no serial order, tried one by one; databases are never accused of what they forbid; and
-where all is read at the end, every list-append history without a serial order is found out."""
+"""Compares verdicts with a search of all serial orders, and checks for false alarms on correct databases."""
 
 from __future__ import annotations
 
@@ -57,13 +56,13 @@ def test_invalid_means_that_no_serial_order_explains_it(write: str, rng: random.
 @pytest.mark.parametrize("level", LEVELS)
 @given(rng=randoms)
 @settings(max_examples=12)
-def test_a_database_is_never_accused_of_what_it_forbids(level: str, write: str, rng: random.Random) -> None:
+def test_correct_databases_pass_their_own_level(level: str, write: str, rng: random.Random) -> None:
     never_accused(rng, level, write)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("write", WRITES)
-def test_serial_orders_at_length(write: str) -> None:
+def test_serial_orders_on_many_seeds(write: str) -> None:
     for seed in range(25_000):
         with_seed(seed, lambda rng: sound(rng, write))
 
@@ -71,7 +70,7 @@ def test_serial_orders_at_length(write: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("level", LEVELS)
-def test_databases_at_length(level: str, write: str) -> None:
+def test_databases_on_many_seeds(level: str, write: str) -> None:
     for seed in range(5_000):
         with_seed(seed, lambda rng: never_accused(rng, level, write))
 

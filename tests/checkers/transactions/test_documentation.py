@@ -61,7 +61,7 @@ def test_every_anomaly_that_is_found_has_an_example() -> None:
     assert by_form <= shown
 
 
-def test_the_table_is_what_is_forbidden() -> None:
+def test_table_matches_the_lattice() -> None:
     rows = re.findall(r"^\| ([a-z, -]+) \| (.+) \|$", TEXT.partition("## What is ruled out")[2], re.MULTILINE)
     for models, anomalies in rows:
         if models == "model":

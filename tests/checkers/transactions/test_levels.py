@@ -1,5 +1,4 @@
-"""Each isolation level beside every order of versions: no false alarm at any level, and few broken histories missed;
-and each anomaly's operations prove it without the rest of the history."""
+"""Compares ruled-out levels with a brute force, and verifies that each anomaly is self-contained."""
 
 from __future__ import annotations
 
@@ -63,7 +62,7 @@ def compared(write: str, seeds: range) -> tuple[Counter[str], Counter[str]]:
 
 
 @pytest.mark.parametrize("write", WRITES)
-def test_levels_beside_every_order_of_versions(write: str) -> None:
+def test_levels_agree_with_brute_force(write: str) -> None:
     broken, missed = compared(write, range(200))
     assert broken["strict-serializable"] > 20
     assert missed["strict-serializable"] == missed["serializable"] == missed["snapshot-isolation"] == 0

@@ -1,5 +1,4 @@
-"""Parts by themselves: what is compiled does what is written; relations of many to many are what they stand for; and
-what no operation can change changes nothing."""
+"""Tests the compiled loops, graph construction, time limits and anomaly descriptions."""
 
 from __future__ import annotations
 
@@ -38,7 +37,7 @@ def summary(result: Result) -> tuple[Any, ...]:
 
 
 @pytest.mark.parametrize("write", ["append", "w"])
-def test_compiled_loops_do_what_is_written(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_compiled_and_interpreted_loops_agree(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
     recorded = [some(random.Random(seed), write, txns=30) for seed in range(25)]
     written = [summary(judged(each, write)) for each in recorded]
     for module in (cycles, lists, registers):
@@ -48,7 +47,7 @@ def test_compiled_loops_do_what_is_written(write: str, monkeypatch: pytest.Monke
 
 @given(rng=randoms)
 @settings(max_examples=25)
-def test_suspects_leave_nobody_out(rng: random.Random) -> None:
+def test_prefilter_misses_no_internal_anomaly(rng: random.Random) -> None:
     table = tabulate(some(rng, "append", wrong=0.4).operations, "append")
     found = set(list_findings.suspects(lists.Lists(table)).tolist())
     guilty = {
@@ -159,7 +158,7 @@ def other_processes(recorded: History, rng: random.Random) -> History:
 @pytest.mark.parametrize("change", [dropped, renamed, shifted, other_processes])
 @given(rng=randoms)
 @settings(max_examples=10)
-def test_what_changes_nothing(
+def test_irrelevant_changes_preserve_the_verdict(
     change: Callable[[History, random.Random], History], write: str, rng: random.Random
 ) -> None:
     recorded = some(rng, write)
@@ -168,7 +167,7 @@ def test_what_changes_nothing(
 
 @given(rng=randoms)
 @settings(max_examples=25)
-def test_fewer_reads_accuse_of_no_more(rng: random.Random) -> None:
+def test_removing_reads_rules_out_no_more_levels(rng: random.Random) -> None:
     """Reads of registers that are forgotten leave a history with fewer reasons."""
     recorded = some(rng, "w")
     fewer = History([remade(event, value=_without_reads(event, rng)) for event in recorded.events])
@@ -187,10 +186,10 @@ def _without_reads(event: Event, rng: random.Random) -> Any:
         ([["append", "x"]], 'a step of a transaction is ["append", key, value] or ["r", key, null]'),
         ([["w", "x", 1]], 'a step of a transaction is ["append", key, value] or ["r", key, null]'),
         ([[["append"], "x", 1]], 'a step of a transaction is ["append", key, value] or ["r", key, null]'),
-        ([["r", "x", 7]], "a read of a list shows a list, not 7"),
+        ([["r", "x", 7]], "a read of a list must return a list, not 7"),
     ],
 )
-def test_what_is_no_transaction_is_said_with_its_event(value: Any, why: str) -> None:
+def test_malformed_transaction_error_names_its_event(value: Any, why: str) -> None:
     events = [
         Event(index=at, time=at, process=0, type=kind, f="txn", value=value) for at, kind in enumerate(("invoke", "ok"))
     ]
@@ -205,26 +204,28 @@ def test_values_that_are_written_twice_leave_it_unknown() -> None:
     assert check_lists(parse("ax1; ax1")).verdict is Verdict.UNKNOWN
     result = check_registers(parse("wx1; wx1"))
     assert result.verdict is Verdict.UNKNOWN
-    assert result.reason == '[key, value] ["x",1] is written twice (events 0 and 1), so that reads do not show by whom'
+    assert (
+        result.reason == '[key, value] ["x",1] is written twice (events 0 and 1), so reads cannot identify the writer'
+    )
 
 
-def test_a_budget_that_is_used_up_ends_it() -> None:
+def test_exhausted_budget_raises() -> None:
     with pytest.raises(OutOfTime):
         ListAppend().check(Recording(history(parse("ax1 ry1; ay1 rx1"))), Budget(seconds_left=lambda: 0.0))
 
 
-def test_a_search_that_was_given_up_is_never_valid(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incomplete_cycle_search_is_never_valid(monkeypatch: pytest.MonkeyPatch) -> None:
     """Of what was not tried nothing is known; what is there all the same still counts."""
     monkeypatch.setattr(cycles, "MOST_PARTS", 0)
     skew, single = parse("0 0-9 rx ay1; 1 0-9 ry ax1"), parse("0 0-9 ax1 ay1; 1 0-9 rx1 ry")
     result = check_lists(skew, "consistent-view")
     assert result.verdict is Verdict.UNKNOWN
-    assert result.reason == "the search for G-single was given up before it had tried everything"
+    assert result.reason == "the search for G-single reached its limit"
     assert check_lists(skew, "serializable").verdict is Verdict.INVALID
     assert check_lists(single, "consistent-view").details["anomalies"] == {"G-single": 1}
 
 
-def test_what_was_found_when_time_ran_out_stands() -> None:
+def test_anomalies_found_before_a_timeout_are_kept() -> None:
     clock = iter([9.0, 9.0, 9.0, 9.0, 9.0, 9.0, *[0.0] * 99])
     skew = Recording(history(parse("0 0-9 ax1 ry1; 1 0-9 ay1 rx1")))
     result = ListAppend().check(skew, Budget(seconds_left=lambda: next(clock)))
@@ -245,7 +246,7 @@ def test_orders_of_versions_are_named_and_can_be_chosen() -> None:
     assert check_registers(stale, linearizable_keys=False).verdict is Verdict.VALID
 
 
-def test_texts_tell_every_edge() -> None:
+def test_text_explains_every_edge() -> None:
     (anomaly,) = check_lists(parse("0 0-1 ax1; 1 2-3 rx")).anomalies
     assert anomaly.text == (
         "T1 had returned at 0.010 s (event 1) before T2 was invoked at 0.020 s (event 2); T2 read x as [], without the "
@@ -260,7 +261,7 @@ def test_texts_tell_every_edge() -> None:
     ]
 
 
-def test_who_shows_the_order_of_versions_is_evidence() -> None:
+def test_anomaly_includes_evidence_for_version_order() -> None:
     """Nothing in the circle of T1 and T2 says that 8 came after 7: T3 does."""
     (anomaly,) = check_registers(parse("1 0-1 wx7; 2 2-3 wx8; 3 4-5 rx7")).anomalies
     assert anomaly.operations == [0, 2, 4]
@@ -270,7 +271,7 @@ def test_who_shows_the_order_of_versions_is_evidence() -> None:
     assert [shown["name"] for shown in anomaly.details["shown_by"]] == ["T3"]
 
 
-def test_the_shortest_circle_is_told() -> None:
+def test_shortest_cycle_is_reported() -> None:
     """Of a long and a short circle in one component, the short one."""
     text = "0 0-9 ax1 rw1; 1 0-9 ay1 rx1; 2 0-9 az1 ry1; 3 0-9 aw1 rz1 rv1; 4 0-9 av1 rw1"
     result = check_lists(parse(text))

@@ -155,9 +155,7 @@ def test_registers(text: str, anomalies: dict[str, int]) -> None:
         ("0 0-9 ax1 rx", "read-committed", Verdict.VALID, ["internal"]),
     ],
 )
-def test_what_does_not_break_the_promise_stands_beside_it(
-    text: str, promised: str, verdict: Verdict, beside: list[str]
-) -> None:
+def test_allowed_anomalies_are_listed_separately(text: str, promised: str, verdict: Verdict, beside: list[str]) -> None:
     result = check_lists(parse(text), promised)
     assert result.verdict is verdict
     assert [anomaly["kind"] for anomaly in result.details["beside"]] == beside
@@ -236,7 +234,7 @@ def test_models_that_an_anomaly_leaves(anomaly: str, left: set[str]) -> None:
     assert not set(not_ruled_out([anomaly])) & ruled_out([anomaly])
 
 
-def test_what_rules_out_a_model_rules_out_the_stronger_ones() -> None:
+def test_ruling_out_a_level_rules_out_stronger_ones() -> None:
     for anomaly in ("G0", "G1b", "internal", "lost-update", "G-single-process", "G2-item"):
         found = ruled_out([anomaly])
         assert all(model in found for model, weaker in STRONGER.items() if found & set(weaker))
