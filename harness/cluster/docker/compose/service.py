@@ -161,6 +161,8 @@ def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
             *_, published, target = f":{mapping}".split(":")
         if (protocol or "tcp") == "tcp":
             first, _, last = str(target).partition("-")
+            if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last or first)):
+                raise BadInput(f"{target!r} in 'ports' or 'expose' is not a valid port")
             for port in range(int(first), int(last or first) + 1):
                 yield int(str(published)) if str(published).isdecimal() else None, port
 

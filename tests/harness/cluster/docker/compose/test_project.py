@@ -57,6 +57,7 @@ def test_ambiguous_nodes_must_be_named(services: str) -> None:
         ({"networks": {"n": {"ipv4_address": "192.0.2.1"}}}, "'networks.n.ipv4_address'"),
         ({"extra_hosts": ["h:host-gateway"]}, "'extra_hosts'"),
         ({"volumes": ["/dev/null:/x"]}, "socket or device /dev/null"),
+        ({"expose": ["1-999999999999"]}, "not a valid port"),
         ({"secrets": ["gone"]}, "'secrets.gone'"),
         ({"depends_on": ["gone"]}, "'depends_on' names gone"),
     ],
