@@ -1,18 +1,13 @@
-"""Does a run's cause name the rule that the bug breaks?
+"""Measures how often the reported root cause names the invariant that a deliberate bug violates.
 
     python -m benchmarks.causes [BUG...] [--seed 1] [--runs 40] [--store FILE]
 
-For every bug of the catalogue it simulates runs until one is invalid, in turns with the options that the catalogue
-names for it (`raftstorm bugs NAME`) and with those of a hunt, and reads that run's cause as a reviewer would. The table
-says whether the sentence names the rule that the bug breaks. Bugs that break the same rule count as one, and where a
-bug breaks two, either is right. Exits with 1 where a sentence names another rule, or fewer than nine of ten rules are
-named.
+For each bug it simulates runs until one is invalid, alternating between the bug's own options and those of `bugs hunt`,
+and matches the cause's text. Bugs that violate the same invariant count as one; if a bug violates two, either is
+accepted. It exits with 1 if a cause names a wrong invariant, or fewer than 90% of the invariants are named.
 
-What is expected stands here, by the places of the Raft paper and of Ongaro's dissertation that the catalogue cites, and
-not by what raftstorm prints. Both tables are model-labelled: which rule a bug breaks, and by which words one knows that
-a sentence speaks of a rule.
-
-With --store each run is one line, and what is there already is not run again.
+The expectations follow the cited sections of the Raft paper and Ongaro's dissertation, not raftstorm's output. Both
+tables (invariants per bug, and phrases per invariant) are model-labelled. --store caches runs in a file.
 """
 
 from __future__ import annotations
@@ -86,7 +81,7 @@ SPEAKS_OF: Final[Mapping[str, str]] = {
     "newer terms are passed on": r"tells it the newer one",
     "candidates are answered": r"whoever is asked for its vote answers",
 }
-"""A rule -> words of a sentence that speaks of it."""
+"""For each invariant, a pattern that matches sentences about it."""
 
 BREAKS: Final[Mapping[str, Sequence[str]]] = {
     "forget-vote": ["persistent votes"],
@@ -155,18 +150,18 @@ BREAKS: Final[Mapping[str, Sequence[str]]] = {
 
 
 class Run(msgspec.Struct, frozen=True):
-    """`cause`: None for a run that was not invalid."""
+    """One simulated run. `cause` is None unless it was invalid."""
 
     bug: str
     seed: int
     cause: str | None
 
 
-class Told(NamedTuple):
+class Diagnosis(NamedTuple):
     bug: str
     runs: int
     cause: str | None
-    """None: it was not found."""
+    """The reported cause, or None if the bug was not found."""
 
     @property
     def speaks_of(self) -> list[str]:
@@ -178,26 +173,28 @@ class Told(NamedTuple):
 
     @property
     def is_wrong(self) -> bool:
-        """It names a rule, and another one."""
+        """True if the cause names an invariant other than the expected ones."""
         return bool(self.speaks_of) and not self.is_right
 
 
 def cause_of(bug: str, seed: int) -> str | None:
     named = BUGS[bug].found_by if seed % 2 else {}
-    told = {name: NUMBERS.get(name, str)(value) for name, value in named.items()}
-    verdict = verdict_in_memory(simulate(read_plan({**DEFAULTS, "nemesis": "all", **told, "seed": seed, "bug": bug})))
+    diagnose = {name: NUMBERS.get(name, str)(value) for name, value in named.items()}
+    verdict = verdict_in_memory(
+        simulate(read_plan({**DEFAULTS, "nemesis": "all", **diagnose, "seed": seed, "bug": bug}))
+    )
     return str(verdict["cause"]["text"]) if verdict["verdict"] == "invalid" else None
 
 
-def told(bug: str, seeds: Sequence[int], done: Mapping[tuple[str, int], Run], store: Path | None) -> Told:
+def diagnose(bug: str, seeds: Sequence[int], done: Mapping[tuple[str, int], Run], store: Path | None) -> Diagnosis:
     for runs, seed in enumerate(seeds, 1):
         run = done.get((bug, seed)) or Run(bug, seed, cause_of(bug, seed))
         if store is not None and (bug, seed) not in done:
             with store.open("ab") as file:
                 file.write(msgspec.json.encode(run) + b"\n")
         if run.cause is not None:
-            return Told(bug, runs, run.cause)
-    return Told(bug, len(seeds), None)
+            return Diagnosis(bug, runs, run.cause)
+    return Diagnosis(bug, len(seeds), None)
 
 
 def stored(path: Path | None) -> Iterator[Run]:
@@ -206,8 +203,8 @@ def stored(path: Path | None) -> Iterator[Run]:
             yield msgspec.json.decode(line, type=Run)
 
 
-def show(rows: Sequence[Told]) -> float:
-    """Prints the table; returns the share of rules that are named wherever a bug that breaks them was found."""
+def show(rows: Sequence[Diagnosis]) -> float:
+    """Prints the table, and returns the share of invariants that were named for all of their detected bugs."""
     words = {True: "yes", False: "no"}
     table = [(row.bug, row.runs, "-" if row.cause is None else words[row.is_right], row.cause) for row in rows]
     print(tabulate(table, headers=["bug", "runs", "named", "cause"], tablefmt="github"))
@@ -237,7 +234,7 @@ def main() -> int:
     seeds = range(options.seed, options.seed + options.runs)
     rows = []
     for bug in options.bugs or BUGS:
-        rows.append(told(bug, seeds, done, options.store))
+        rows.append(diagnose(bug, seeds, done, options.store))
         print(f"{bug}: {rows[-1].cause}", file=sys.stderr, flush=True)
     share = show(rows)
     return 0 if share >= WANTED and not any(row.is_wrong for row in rows) else 1
