@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 import msgspec
 from tabulate import tabulate
 
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.harness.exploring.trial import DEFAULTS, verdict_in_memory
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation.simulate import simulate
@@ -30,56 +31,66 @@ from raftstorm.node_image.bugs import BUGS
 WANTED: Final = 0.9
 NUMBERS: Final[Mapping[str, type]] = {"keys": int, "nemesis-interval": float, "drift": float, "drift-bound": float}
 
+
+def _any_of(*alternatives: str) -> str:
+    """Joins patterns. An invariant's id stands for its statement in the catalogue."""
+    return "|".join(re.escape(INVARIANTS[each].text) if each in INVARIANTS else each for each in alternatives)
+
+
 SPEAKS_OF: Final[Mapping[str, str]] = {
-    "persistent votes": r"keeps its (vote|current term) across restarts",
-    "stored before said": r"stores (its term and vote|entries) before|only once its own disk",
-    "up-to-date logs are elected": r"if its own log is more up-to-date|though its own log went up to",
-    "one vote": r"votes for at most one candidate|too, so that both led it",
-    "elected by a majority": r"wins with the votes of a majority|though of \d+ voters",
-    "previous entry": r"behind the very entry that its leader has",
-    "only conflicts are cut": r"removes only what conflicts",
-    "what matches": r"accepted an entry only if its log is its leader's",
-    "log matching": r"same index and term hold the same command",
-    "snapshot replaces another log": r"snapshot's last entry",
-    "own term is counted": r"only entries of its own term",
-    "answers wait for the commit": r"answers a command once its entry is committed|it knew only [\d,]+ to be committed",
-    "an answer is of one's own entry": r"still the one that was proposed|were both acknowledged as entry",
-    "commit only what one has": r"commits only up to the last entry that it has",
-    "apply what is committed": r"is applied once it is committed",
-    "reads are confirmed": r"still leads before it answers a read|still (answered|let) .*as the leader of term",
-    "reads wait for an own commit": r"has committed an entry of its own term|before it knew .*committed",
-    "leases end in time": r"lease lasts an election timeout less",
-    "leases end with a transfer": r"lease ends when its leader tells",
-    "a client's index": r"waits until the node has applied what|though the client had asked for",
-    "a read's index": r"names the index that the answering node has applied|and said that it had applied",
-    "sessions": r"gets the answer of the first time|took effect .*(times|twice|again)|sessions are part of the state",
-    "every entry is applied": r"apply every committed entry",
-    "a snapshot is one state": r"snapshot is the state at its last entry",
-    "the log decides": (
-        r"decided by the log alone|answered without an entry of its own|though .* had replaced that"
-        r"|had applied the same entries .* held different things"
+    "persistent votes": _any_of("terms-are-kept", "votes-are-kept"),
+    "stored before said": _any_of(
+        "votes-are-durable-first", "entries-are-durable-first", "leaders-count-what-is-durable"
     ),
-    "transactions are whole": r"a transaction (is one entry|that is refused)",
-    "one change at a time": r"change of the members begins only when",
-    "the newest configuration": r"newest configuration in its log|goes by the members that the snapshot names",
-    "only voters count": r"do not count towards a majority",
-    "joint first": r"once the joint one is committed",
-    "the log is persistent": r"starts again with the log that was on its disk|is there after a restart",
-    "entries behind a snapshot stay": r"entries behind a snapshot's last one stay",
-    "failures are definite": r"never takes effect",
-    "reads see what is committed": r"sees everything that was committed when it came",
-    "leases outlast no election": r"before all older leases are over|votes for nobody else for an election timeout",
-    "a snapshot is the whole state": r"a snapshot replaces the state",
-    "a snapshot names its members": r"snapshot names the members at its last entry",
-    "times to live last": r"counted on a leader's monotonic clock|a lease lasts at least",
-    "random timeouts": r"randomized election timeouts",
-    "leaders have a quorum": r"steps down after an election timeout",
-    "the removed disturb nobody": r"removed nodes disturb nobody",
-    "snapshots for those behind": r"sends a snapshot when it has discarded",
-    "a majority is enough": r"as long as any majority",
-    "transfers are given up": r"hand over within an election timeout",
-    "newer terms are passed on": r"tells it the newer one",
-    "candidates are answered": r"whoever is asked for its vote answers",
+    "up-to-date logs are elected": _any_of("voters-compare-logs", r"though its own log went up to"),
+    "one vote": _any_of("one-vote-a-term", r"too, so that both led it"),
+    "elected by a majority": _any_of("elected-by-a-quorum", r"though of \d+ voters"),
+    "previous entry": _any_of("previous-entries-match"),
+    "only conflicts are cut": _any_of("only-conflicts-are-cut"),
+    "what matches": _any_of("matches-are-true"),
+    "log matching": _any_of("logs-match"),
+    "snapshot replaces another log": _any_of("snapshots-replace-other-logs"),
+    "own term is counted": _any_of("own-term-is-counted"),
+    "answers wait for the commit": _any_of("answers-wait-for-commit", r"it knew only [\d,]+ to be committed"),
+    "an answer is of one's own entry": _any_of("answers-are-of-the-own-entry", r"were both acknowledged as entry"),
+    "commit only what one has": _any_of("commits-follow-the-match"),
+    "apply what is committed": _any_of("only-committed-is-applied"),
+    "reads are confirmed": _any_of("reads-are-confirmed", r"still (answered|let) .*as the leader of term"),
+    "reads wait for an own commit": _any_of("reads-wait-for-a-commit", r"before it knew .*committed"),
+    "leases end in time": _any_of("leases-end-in-time"),
+    "leases end with a transfer": _any_of("leases-end-with-a-transfer"),
+    "a client's index": _any_of("clients-never-go-back", r"though the client had asked for"),
+    "a read's index": _any_of("reads-tell-their-index", r"and said that it had applied"),
+    "sessions": _any_of("retries-take-effect-once", r"took effect .*(times|twice|again)", "sessions-are-state"),
+    "every entry is applied": _any_of("every-entry-is-applied"),
+    "a snapshot is one state": _any_of("snapshots-hold-the-state"),
+    "the log decides": _any_of(
+        "the-log-decides",
+        r"answered without an entry of its own",
+        r"though .* had replaced that",
+        r"had applied the same entries .* held different things",
+    ),
+    "transactions are whole": _any_of("transactions-are-one-entry", "refused-changes-nothing"),
+    "one change at a time": _any_of("one-change-at-a-time"),
+    "the newest configuration": _any_of("newest-configuration-counts", "snapshots-bring-their-members"),
+    "only voters count": _any_of("only-voters-count"),
+    "joint first": _any_of("joint-is-committed-first"),
+    "the log is persistent": _any_of("what-is-durable-stays", "entries-are-kept"),
+    "entries behind a snapshot stay": _any_of("logs-outlive-snapshots"),
+    "failures are definite": _any_of("failures-are-definite"),
+    "reads see what is committed": _any_of("reads-see-what-is-committed"),
+    "leases outlast no election": _any_of("lease-is-over-first", "voters-keep-leases"),
+    "a snapshot is the whole state": _any_of("snapshots-replace-the-state"),
+    "a snapshot names its members": _any_of("snapshots-name-their-members"),
+    "times to live last": _any_of("times-to-live-last", r"a lease lasts at least"),
+    "random timeouts": _any_of("somebody-is-elected"),
+    "leaders have a quorum": _any_of("leaders-have-a-quorum"),
+    "the removed disturb nobody": _any_of("the-removed-depose-nobody"),
+    "snapshots for those behind": _any_of("who-is-behind-gets-a-snapshot"),
+    "a majority is enough": _any_of("a-majority-is-enough"),
+    "transfers are given up": _any_of("transfers-are-given-up"),
+    "newer terms are passed on": _any_of("newer-terms-are-told"),
+    "candidates are answered": _any_of("candidates-are-answered"),
 }
 """For each invariant, a pattern that matches sentences about it."""
 

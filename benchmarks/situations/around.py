@@ -1,4 +1,4 @@
-"""The nodes of a simulated cluster with what is known of their past, and what looks at them."""
+"""The base class of situation detectors, and their view of the bundled nodes' internal state."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Around:
         return raft
 
     def now(self, raft: Raft) -> float:
-        """By the node's own monotonic clock."""
+        """Returns the time on the node's monotonic clock."""
         return self.machines[raft.id].clocks().monotonic
 
     def leaders(self) -> list[Raft]:
@@ -45,7 +45,7 @@ class Around:
         return [raft for raft in rafts if raft.role is Role.LEADER]
 
     def has_lease(self, leader: Raft) -> bool:
-        """Whether it would have one, also while it hands over."""
+        """Returns True if the leader's lease has not timed out, even during a transfer."""
         assert leader._leadership is not None
         return self.now(leader) < leader._leadership.rounds._lease_until
 
@@ -61,13 +61,13 @@ class Around:
 
 
 Look = Callable[[str, Machine, Raft, Any], Iterable[str]]
-"""look(sender, receiver, its Raft, message): before the receiver acts on it."""
+"""Called with the sender, the receiving machine, its Raft and the message, before delivery."""
 LookBack = Callable[[Raft, Any], Iterable[str]]
-"""look_back(sender, message): as it leaves."""
+"""Called with the sender's Raft and the message when it is sent."""
 
 
 class Part:
-    """The rules about one subject. Each method tells which of RULES matter in what happens just now."""
+    """Detects the situations of one topic. Each method yields the ids of those that occur in an event."""
 
     def __init__(self, around: Around) -> None:
         self.around = around
@@ -80,15 +80,15 @@ class Part:
         return ()
 
     def ends(self, raft: Raft, last: Told) -> Iterable[str]:
-        """Its process is gone."""
+        """Called after the node's process has exited."""
         return ()
 
     def changes(self, raft: Raft, last: Told) -> Iterable[str]:
-        """Its term, role or commit index is another than before its last step."""
+        """Called after the node's term, role or commit index has changed."""
         return ()
 
     def is_asked(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterable[str]:
-        """By a client, and has not acted on it yet."""
+        """Called before the node handles a client request."""
         return ()
 
 

@@ -1,4 +1,4 @@
-"""Answers to clients, and requests that come again."""
+"""Detects overwritten client commands and retried requests."""
 
 from __future__ import annotations
 

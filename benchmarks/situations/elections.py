@@ -1,4 +1,4 @@
-"""Terms and votes."""
+"""Detects critical situations in terms, votes and elections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What leaders do beside replication: reads, leases, handing over, and stepping down without a quorum."""
+"""Detects critical situations in reads, leases, leadership transfers and quorum loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log, commitment and snapshots."""
+"""Detects critical situations in replication, commitment and snapshots."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Changes of the members, and whose majority decides.
+"""Detects critical situations in membership changes and quorum counting.
 
-Whoever counts wrongly may only decide earlier, by some milliseconds. So what is counted is a leader, or a candidate,
-that goes without a decision which it would have made.
+A node that miscounts a quorum often reaches the same decision slightly early. So only candidates and leaders that ended
+without the decision are counted.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ class Members(Part):
         return not self.around.is_barred(raft) and raft._state.log.is_up_to_date(log.last_index, log.last_term)
 
     def _goes(self, raft: Raft, commit: int) -> Iterator[str]:
-        """It leads no longer. `commit`: how far it had committed."""
+        """Called when a leader with this commit index loses its leadership."""
         if (led := self._led.pop(raft.id, None)) is None:
             return
         if led.configuration.is_joint and led.changed_at > commit:

@@ -1,4 +1,4 @@
-"""Sees everything in a simulated cluster, and counts what matters."""
+"""Observes a simulated cluster and counts the situations that the detectors recognize."""
 
 from __future__ import annotations
 
@@ -22,63 +22,66 @@ from raftstorm.node_image.raft import Role
 
 
 class Situations:
-    """An Onlooker. `met`: how often each of RULES mattered."""
+    """A cluster observer. `met` counts the occurrences of each situation."""
 
     def __init__(self) -> None:
         self.met: Counter[str] = Counter()
         self._messages: dict[int, Any] = {}
-        self._told: dict[str, Told] = {}
-        self._looks = defaultdict[type, list[Look]](list)
-        self._looks_back = defaultdict[type, list[LookBack]](list)
+        self._last_states: dict[str, Told] = {}
+        self._delivery_hooks = defaultdict[type, list[Look]](list)
+        self._send_hooks = defaultdict[type, list[LookBack]](list)
 
     def attend(self, cluster: SimulatedCluster) -> None:
-        self._around = around = Around(cluster)
-        self._parts = [part(around) for part in (Elections, Logs, Leading, Members, Clients)]
-        for one in self._parts:
+        self._view = view = Around(cluster)
+        self._detectors = [detector(view) for detector in (Elections, Logs, Leading, Members, Clients)]
+        for one in self._detectors:
             for kind, look in one.looks.items():
-                self._looks[kind].append(look)
+                self._delivery_hooks[kind].append(look)
             for kind, look_back in one.looks_back.items():
-                self._looks_back[kind].append(look_back)
+                self._send_hooks[kind].append(look_back)
         for name, machine in cluster.machines.items():
-            cluster.ports[name] = port = OverheardPort(machine, self._asked)
+            cluster.ports[name] = port = OverheardPort(machine, self._on_request)
             cluster.world.put(name, CLIENT_PORT, port)
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         self._messages[number] = message
-        raft = self._around.rafts[sender]
-        self._meet(look_back(raft, message) for look_back in self._looks_back[type(message)])
+        raft = self._view.rafts[sender]
+        self._count(look_back(raft, message) for look_back in self._send_hooks[type(message)])
 
     def lost(self, number: int, sender: str, to: str) -> None:
         pass
 
     def delivered(self, number: int, sender: str, to: str) -> None:
-        """Looked at before its receiver acts on it."""
-        machine = self._around.machines[to]
+        """Runs the detectors before the recipient handles the message."""
+        machine = self._view.machines[to]
         if machine.node is None or machine.paused:
             return
         message, raft = self._messages[number], machine.node.raft
-        self._meet(look(sender, machine, raft, message) for look in self._looks[type(message)])
+        self._count(look(sender, machine, raft, message) for look in self._delivery_hooks[type(message)])
 
     def happened(self, node: str, event: str, **facts: Any) -> None:
-        machine = self._around.machines[node]
+        machine = self._view.machines[node]
         if event == "start":
-            raft = self._around.start(machine)
-            self._told[node] = Told(raft.term, raft.role, raft.commit)
-            self._meet(part.starts(machine, raft) for part in self._parts)
-        elif event == "crash" and node in self._told:
-            last = self._told.pop(node)
-            self._meet(part.ends(self._around.rafts[node], last) for part in self._parts)
+            raft = self._view.start(machine)
+            self._last_states[node] = Told(raft.term, raft.role, raft.commit)
+            self._count(detector.starts(machine, raft) for detector in self._detectors)
+        elif event == "crash" and node in self._last_states:
+            last = self._last_states.pop(node)
+            self._count(detector.ends(self._view.rafts[node], last) for detector in self._detectors)
         elif event == "role":
-            last, self._told[node] = self._told[node], Told(facts["term"], Role(facts["role"]), facts["commit"])
-            self._meet(part.changes(self._around.rafts[node], last) for part in self._parts)
+            last, self._last_states[node] = (
+                self._last_states[node],
+                Told(facts["term"], Role(facts["role"]), facts["commit"]),
+            )
+            self._count(detector.changes(self._view.rafts[node], last) for detector in self._detectors)
 
-    def _asked(self, machine: Machine, request: Mapping[str, Any]) -> None:
+    def _on_request(self, machine: Machine, request: Mapping[str, Any]) -> None:
         if machine.node is not None and not machine.paused:
             raft = machine.node.raft
-            self._meet(part.is_asked(machine, raft, request) for part in self._parts)
+            self._count(detector.is_asked(machine, raft, request) for detector in self._detectors)
 
-    def _meet(self, told: Iterable[Iterable[str]]) -> None:
-        for rules in told:
+    def _count(self, detected: Iterable[Iterable[str]]) -> None:
+        for rules in detected:
             for rule in rules:
                 self.met[rule] += 1
 
@@ -96,7 +99,7 @@ class OverheardPort(ClientPort):
 
 
 def met(seed: int) -> Counter[str]:
-    """In the run of `raftstorm explore` with this seed."""
+    """Counts the situations in the `raftstorm explore` run with this seed."""
     situations = Situations()
     simulate(read_plan({**DEFAULTS, "swarm": True, "seed": seed}), witness=situations)
     return situations.met

@@ -16,7 +16,7 @@ from raftstorm.harness.cluster.cleanup import clean as clean_up
 from raftstorm.harness.cluster.docker.image import build
 from raftstorm.harness.cluster.hosts.cleanup import clean_hosts
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import BadInput, CannotRun
 
 EXIT_LACKING = 3
 
@@ -80,6 +80,7 @@ def _what_was_cleaned(cleaned: Cleaned) -> list[str]:
 @click.command()
 @click.argument("experiment", metavar="[EXPERIMENT.toml]", required=False)
 @click.option("--system", help="Check this system instead of the machine: a name, FILE.py or module:NAME.")
+@click.option("--node-command", help="Check that this adapter of a Raft library conforms and is deterministic.")
 @click.option("--compose", help="The compose file that describes the system's cluster.")
 @click.option("--services", help="The compose services that are cluster nodes, comma-separated.  [default: inferred]")
 @click.option("--cluster", help="The backend: docker, local or ssh.  [default: auto]")
@@ -94,6 +95,12 @@ def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> 
     works and what to fix.
     """
     options = {name: value for name, value in flags.items() if value is not None}
+    if (node_command := options.pop("node_command", None)) is not None:
+        from raftstorm.harness.cli.adapter_doctor import report_conformance
+
+        if experiment or options:
+            raise BadInput("doctor --node-command takes no experiment file and no options of real clusters.")
+        raise click.exceptions.Exit(0 if report_conformance(node_command, as_json=as_json) else EXIT_LACKING)
     if experiment or options:
         from raftstorm.harness.cli.system_doctor import check_system
         from raftstorm.harness.run.config.loading import load_file

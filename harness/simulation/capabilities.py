@@ -1,5 +1,6 @@
-"""What can be done to simulated machines: everything except limiting their resources. Evidence is read from the machine
-or link that was hit.
+"""Fault injection for simulated machines: every capability except resource limits.
+
+Evidence that a fault took effect is read from the affected machine or link.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from raftstorm.harness.simulation.machine import DiskSpeed, Machine
 from raftstorm.harness.world.virtual import NS
 
 RESTART_S: Final = 0.05
-"""From the return of power, or the start of a process, until it runs."""
+"""The delay between a restart or the return of power and the process running."""
 LOOK_S: Final = 0.005
 ANSWER_S: Final = 10.0
 """How long a process may take to recover and take part after its start."""
@@ -40,8 +41,8 @@ def capabilities(cluster: SimulatedCluster) -> Capabilities:
     )
 
 
-def _evidence(details: Mapping[str, Any], troubles: Iterable[str] = ()) -> Evidence:
-    listed = list(troubles)
+def _evidence(details: Mapping[str, Any], problems: Iterable[str] = ()) -> Evidence:
+    listed = list(problems)
     return Evidence(effective=not listed, details=dict(details), trouble="; ".join(listed) or None)
 
 
@@ -55,12 +56,12 @@ class SimulatedNetwork:
         self._cuts[fault] = [*self._cuts.get(fault, ()), *listed]
         self.cluster.network.cut(listed)
         heard = [link for link in listed if self.cluster.network.hears(*link)]
-        return _evidence(self._words(listed), [f"{link.target} hears {link.source}" for link in heard])
+        return _evidence(self._describe(listed), [f"{link.target} hears {link.source}" for link in heard])
 
     async def heal(self, fault: str) -> Evidence:
         links = self._cuts.pop(fault, [])
         self.cluster.network.mend(links)
-        return _evidence(self._words(links))
+        return _evidence(self._describe(links))
 
     async def verify_healed(self) -> Evidence:
         deaf = [
@@ -71,7 +72,7 @@ class SimulatedNetwork:
         ]
         return _evidence({"deaf": deaf}, deaf)
 
-    def _words(self, links: Iterable[Link]) -> dict[str, Any]:
+    def _describe(self, links: Iterable[Link]) -> dict[str, Any]:
         network = self.cluster.network
         return {
             link.words: "open" if network.hears(*link) else f"silent, {dropped} dropped so far"
@@ -80,7 +81,7 @@ class SimulatedNetwork:
         }
 
 
-class _OnMachines:
+class _MachineFaults:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self.cluster = cluster
 
@@ -88,29 +89,29 @@ class _OnMachines:
         return [machine for name, machine in self.cluster.machines.items() if name in names]
 
     async def _start(self, names: Collection[str], *, prove: bool = True) -> Evidence:
-        """Starts those that are down, and waits until they take part (`prove=False`: only until they run)."""
+        """Starts the machines that are down. With `prove`, also waits until they have recovered."""
         world = self.cluster.world
         await world.sleep(RESTART_S)
         down = [machine for machine in self._machines(names) if not machine.runs]
         refused = [machine.name for machine in down if not machine.start()]
         if prove:
-            await self._until(lambda: all(machine.node is None or machine.node.started for machine in down))
+            await self._wait_until(lambda: all(machine.node is None or machine.node.started for machine in down))
         details = {machine.name: {"pid": machine.pid} for machine in down}
         return _evidence(details, [f"{name} refuses to start from its disk" for name in refused])
 
-    async def _until(self, holds: Callable[[], bool]) -> None:
+    async def _wait_until(self, holds: Callable[[], bool]) -> None:
         deadline = self.cluster.world.now() + int(ANSWER_S * NS)
         while not holds() and self.cluster.world.now() < deadline:
             await self.cluster.world.sleep(LOOK_S)
 
     async def verify_healed(self) -> Evidence:
         machines = self.cluster.machines.values()
-        wrong = [f"{machine.name} is down" for machine in machines if not machine.runs]
-        wrong += [f"{machine.name} is paused" for machine in machines if machine.paused]
-        return _evidence({machine.name: {"pid": machine.pid} for machine in machines}, wrong)
+        problems = [f"{machine.name} is down" for machine in machines if not machine.runs]
+        problems += [f"{machine.name} is paused" for machine in machines if machine.paused]
+        return _evidence({machine.name: {"pid": machine.pid} for machine in machines}, problems)
 
 
-class SimulatedProcesses(_OnMachines):
+class SimulatedProcesses(_MachineFaults):
     async def kill(self, names: Collection[str]) -> Evidence:
         return await self._each(names, Machine.kill)
 
@@ -138,7 +139,7 @@ class SimulatedProcesses(_OnMachines):
         return _evidence(details, [f"{name}: no server process is running" for name in down])
 
 
-class SimulatedClocks(_OnMachines):
+class SimulatedClocks(_MachineFaults):
     def __init__(self, cluster: SimulatedCluster) -> None:
         super().__init__(cluster)
         self._shifts: dict[str, dict[str, float]] = {name: {} for name in cluster.names}
@@ -151,51 +152,51 @@ class SimulatedClocks(_OnMachines):
 
     async def verify_healed(self) -> Evidence:
         offsets = {name: machine.wall_shift_s for name, machine in self.cluster.machines.items()}
-        wrong = {name: shift for name, shift in offsets.items() if abs(shift) > 1e-6}
-        return _evidence(offsets, [f"{name}: the clock is off by {shift:+.4f} s" for name, shift in wrong.items()])
+        problems = {name: shift for name, shift in offsets.items() if abs(shift) > 1e-6}
+        return _evidence(offsets, [f"{name}: the clock is off by {shift:+.4f} s" for name, shift in problems.items()])
 
 
 @dataclass
 class SimulatedPackets:
     cluster: SimulatedCluster
-    _in_force: dict[str, tuple[list[Link], Hindrance]] = field(default_factory=dict)
+    _active: dict[str, tuple[list[Link], Hindrance]] = field(default_factory=dict)
 
     async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
         listed = sorted(links)
-        self._in_force[fault] = (listed, hindrance)
+        self._active[fault] = (listed, hindrance)
         for link in listed:
             if hindrance.clogged:
                 self.cluster.network.clog(link)
-        self._hinder(listed)
-        return _evidence({link.words: self._words(link) for link in listed})
+        self._apply_impairments(listed)
+        return _evidence({link.words: self._describe(link) for link in listed})
 
     async def holds(self, fault: str) -> Evidence:
-        links, _ = self._in_force[fault]
-        return _evidence({link.words: self._words(link) for link in links})
+        links, _ = self._active[fault]
+        return _evidence({link.words: self._describe(link) for link in links})
 
     async def calm(self, fault: str) -> Evidence:
-        links, hindrance = self._in_force.pop(fault, ([], Hindrance()))
+        links, hindrance = self._active.pop(fault, ([], Hindrance()))
         for link in links:
             if hindrance.clogged:
                 self.cluster.network.unclog(link)
-        self._hinder(links)
-        return _evidence({link.words: self._words(link) for link in links})
+        self._apply_impairments(links)
+        return _evidence({link.words: self._describe(link) for link in links})
 
     async def verify_healed(self) -> Evidence:
-        ill = self.cluster.network.disturbed
-        return _evidence({}, [f"what {link.source} sends to {link.target} is disturbed" for link in ill])
+        impaired = self.cluster.network.disturbed
+        return _evidence({}, [f"what {link.source} sends to {link.target} is disturbed" for link in impaired])
 
-    def _hinder(self, links: Iterable[Link]) -> None:
+    def _apply_impairments(self, links: Iterable[Link]) -> None:
         for link in links:
-            hindrances = (hindrance for others, hindrance in self._in_force.values() if link in others)
+            hindrances = (hindrance for others, hindrance in self._active.values() if link in others)
             self.cluster.network.hinder(link, together(one for one in hindrances if not one.clogged))
 
-    def _words(self, link: Link) -> dict[str, Any]:
+    def _describe(self, link: Link) -> dict[str, Any]:
         way = self.cluster.network.direction(*link)
         return {**way.hindrance.as_dict(), "clogged": bool(way.clogs)}
 
 
-class SimulatedPower(_OnMachines):
+class SimulatedPower(_MachineFaults):
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
         machines = [machine for machine in self._machines(names) if machine.runs]
         before = {machine.name: machine.disk.lost_bytes for machine in machines}
@@ -206,7 +207,7 @@ class SimulatedPower(_OnMachines):
                 machine.lose_power()
             else:
                 machine.crash_in = after_effects
-        await self._until(lambda: not any(machine.runs for machine in machines))
+        await self._wait_until(lambda: not any(machine.runs for machine in machines))
         details = {
             machine.name: {"pid": machine.pid, "lost_bytes": machine.disk.lost_bytes - before[machine.name]}
             for machine in machines
@@ -219,7 +220,7 @@ class SimulatedPower(_OnMachines):
         return await self._start(names)
 
 
-class SimulatedDisks(_OnMachines):
+class SimulatedDisks(_MachineFaults):
     def __init__(self, cluster: SimulatedCluster) -> None:
         super().__init__(cluster)
         self._damages: dict[str, Damage] = {}
@@ -243,7 +244,7 @@ class SimulatedDisks(_OnMachines):
 
     async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
         details: dict[str, Any] = {}
-        troubles: list[str] = []
+        problems: list[str] = []
         if APPLICATION not in self.cluster.implementation.features:
             return _evidence({}, ["an external node has no files of its own to corrupt"])
         among = patterns(SimulatedSystem(self.cluster), stored)
@@ -254,7 +255,7 @@ class SimulatedDisks(_OnMachines):
                 machine.kill()
             damage = machine.disk.harm(harm, self._rng, among)
             if damage is None:
-                troubles.append(f"{machine.name}: there is no file that could be damaged that way")
+                problems.append(f"{machine.name}: there is no file that could be damaged that way")
                 continue
             self._damages[machine.name] = damage
             machine.damaged = True
@@ -262,7 +263,7 @@ class SimulatedDisks(_OnMachines):
             details[machine.name] = {"file": damage.file, "byte": damage.byte, "starts": starts}
             if starts:
                 machine.say(f"CRITICAL storage: started from a disk that was harmed ({harm}): {damage.file}")
-        return _evidence(details, troubles)
+        return _evidence(details, problems)
 
     async def mend(self, names: Collection[str]) -> Evidence:
         for machine in self._machines(names):
@@ -276,7 +277,7 @@ class SimulatedDisks(_OnMachines):
         return await self._start(names)
 
     async def verify_healed(self) -> Evidence:
-        ill = [
+        impaired = [
             m.name for m in self.cluster.machines.values() if m.disk.failing or m.speed != m.usual_speed or m.damaged
         ]
-        return _evidence({}, [f"{name}'s disk is not repaired" for name in ill])
+        return _evidence({}, [f"{name}'s disk is not repaired" for name in impaired])

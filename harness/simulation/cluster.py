@@ -34,7 +34,7 @@ from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
 
 CLIENT_PORT: Final = 8000
 VERSION: Final = 1
-"""Of the client protocol."""
+"""The version of the client protocol."""
 STATUS_S: Final = 0.001
 """How long a status request takes."""
 
@@ -52,11 +52,11 @@ class NoShell(Control):
         raise ControlError("a simulated machine has no files to fetch")
 
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        raise ControlError("a simulated machine takes no files")
+        raise ControlError("a simulated machine cannot receive files")
 
 
 class SimulatedCluster:
-    """`configs`: one for each machine, by name. Nothing has been started yet."""
+    """The machines of one run, not yet started. `implementation` defaults to the bundled node."""
 
     def __init__(
         self,
@@ -112,7 +112,7 @@ class SimulatedCluster:
     def _rafts(self) -> list[tuple[RaftState, Clocks]]:
         return [(machine.node.raft, machine.clocks()) for machine in self.running if machine.node is not None]
 
-    # What machines report
+    # Callbacks from machines
 
     def reply(self, machine: Machine, connection: int, response: dict[str, Any]) -> None:
         self.ports[machine.name].reply(connection, response)
@@ -152,7 +152,7 @@ class ClientPort:
         return client
 
     def requested(self, connection: int, line: bytes) -> None:
-        request, checker = _decode(line), self._machine._around.safety.application
+        request, checker = _decode(line), self._machine._context.safety.application
 
         def ask(node: Any, clocks: Clocks) -> Any:
             if checker is None:
@@ -175,7 +175,7 @@ class ClientPort:
             side.send(response)
 
     def hang_up(self) -> None:
-        """The process is gone: its connections break."""
+        """Breaks all connections after the process has exited."""
         connections, self._connections = self._connections, {}
         for side in connections.values():
             side.hang_up()
@@ -218,19 +218,19 @@ class SimulatedSystem(RaftSystem):
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         machine = self.cluster.machines[node.name]
-        asked: list[Status] = []
+        statuses: list[Status] = []
         await world.sleep(STATUS_S)
 
         def look(node: Any, clocks: Any) -> list[Any]:
-            asked.append(_status(node, clocks))
+            statuses.append(_status(node, clocks))
             return []
 
         machine.give(look)
-        if not asked:  # it is down or stopped: a later answer would be too late
+        if not statuses:  # it is down or stopped: a later answer would be too late
             await world.sleep(timeout_s - STATUS_S)
             return None
         await world.sleep(STATUS_S)
-        return asked[0]
+        return statuses[0]
 
     async def start(self, node: Node) -> int:
         machine = self.cluster.machines[node.name]

@@ -1,15 +1,10 @@
-"""Coverage: the states that nodes have been in, as fingerprints.
+"""Measures coverage as the set of abstract node states that a run reaches.
 
-A fingerprint is the hash of an abstract state of one node. All nodes are looked at when one of them changes its role or
-term, when a leader commits, and when a process starts, ends, is stopped or continues. A state (STATE) consists of: how
-many nodes believe that they lead; and of the node, whatever its name, whether it runs, its role, how far its term is
-behind the highest one, how its log's length relates to the committed part, how far the term of its last entry is
-behind, how much of the committed part it knows to be committed, its own role in the newest configuration that it knows,
-and if it leads or wants to, whether it reaches a quorum. Numbers are reduced to a few classes, so that states repeat
-and a new one means something.
+All nodes are sampled when one changes its role or term, when a leader commits, and when a process starts, exits, pauses
+or resumes. Numbers are reduced to a few classes, so that states repeat and a new one is significant.
 
-Nodes are taken individually, since a state of all of them together hardly ever repeats: after a hundred runs half of a
-run's states were still new, and runs that found a bug had no more new ones than others (docs/guides/exploring.md).
+A state describes one node, because joint states of the whole cluster hardly ever repeat: after a hundred runs, half of
+each run's joint states were still new, and failing runs had no more new ones than others.
 """
 
 from __future__ import annotations
@@ -30,19 +25,19 @@ State = tuple[Any, ...]
 
 DOWN: Final = 0
 FAR: Final = 10
-"""From this many entries behind, it is far behind."""
+"""A node that lags by this many entries counts as far behind."""
 MOST_BEHIND: Final = 2
-"""In terms: more count the same."""
+"""Larger term differences are clamped to this."""
 MOST_LEADERS: Final = 2
 NEVER_ASKED: Final = -1
 
 
 class Coverage:
-    """An Onlooker. `states`: each state that occurred, with the time (ns) of its first occurrence."""
+    """A cluster observer. `states` maps each state to the time (ns) when it first occurred."""
 
     def __init__(self) -> None:
         self.states: dict[State, int] = {}
-        self._told: dict[str, tuple[int, str]] = {}
+        self._last_roles: dict[str, tuple[int, str]] = {}
         self._cluster: SimulatedCluster | None = None
 
     def attend(self, cluster: SimulatedCluster) -> None:
@@ -60,16 +55,16 @@ class Coverage:
     def happened(self, node: str, event: str, **facts: Any) -> None:
         assert self._cluster is not None
         if event == "role":
-            told = (facts["term"], facts["role"])
-            if self._told.get(node) == told and told[1] != LEADER:
+            current = (facts["term"], facts["role"])
+            if self._last_roles.get(node) == current and current[1] != LEADER:
                 return  # a follower's commit index follows its leader's
-            self._told[node] = told
+            self._last_roles[node] = current
         now = self._cluster.world.now()
         for state in abstract(self._cluster):
             self.states.setdefault(state, now)
 
     def fingerprints(self) -> list[tuple[int, int]]:
-        """(fingerprint, time in ns), the oldest first. A fingerprint has 48 bits."""
+        """Returns each state's 48-bit hash and first time (ns), oldest first."""
         return [(_hash(state), time) for state, time in self.states.items()]
 
 
@@ -78,7 +73,7 @@ def _hash(state: State) -> int:
 
 
 def abstract(cluster: SimulatedCluster) -> list[State]:
-    """Each node's current STATE. Nodes differ by what they are, not by name."""
+    """Returns the abstract state of each node, which does not depend on its name."""
     rafts = [machine.node.raft for machine in cluster.machines.values() if machine.node is not None]
     top_term = max((raft.term for raft in rafts), default=0)
     last_terms = {raft.id: raft.term_at(raft.last_index) or 0 for raft in rafts}
@@ -97,7 +92,7 @@ def abstract(cluster: SimulatedCluster) -> list[State]:
             min(top_last - last_terms[machine.node.raft.id], MOST_BEHIND),
             _lag_class(committed - machine.node.raft.commit),
             *_membership(machine.node.raft),
-            _reach(cluster, machine, machine.node.raft),
+            _reaches_quorum(cluster, machine, machine.node.raft),
         )
         for machine in cluster.machines.values()
     ]
@@ -107,7 +102,7 @@ _ROLES: Final = {role: number for number, role in enumerate((FOLLOWER, "pre-cand
 
 
 def _length_class(beyond: int) -> int:
-    """By the number of entries beyond the committed part: far behind, behind, equal, one ahead, more ahead."""
+    """Classifies a log's length relative to the commit index, from -2 (far behind) to 2 (well ahead)."""
     if beyond < 0:
         return -2 if beyond <= -FAR else -1
     return min(beyond, 2)
@@ -120,15 +115,15 @@ def _lag_class(behind: int) -> int:
 
 
 def _membership(raft: RaftState) -> tuple[int, bool]:
-    """Voter, learner or neither; and whether it knows of a change in progress."""
+    """Returns 2, 1 or 0 for a voter, learner or non-member, and whether the configuration is joint."""
     configuration = raft.configuration
     if raft.id in configuration.voters:
         return 2, bool(configuration.outgoing)
     return int(raft.id in configuration.learners), bool(configuration.outgoing)
 
 
-def _reach(cluster: SimulatedCluster, machine: Machine, raft: RaftState) -> int:
-    """Whether a quorum runs, hears it and is heard by it. Not computed for followers, since it takes a while."""
+def _reaches_quorum(cluster: SimulatedCluster, machine: Machine, raft: RaftState) -> int:
+    """Returns 1 if the node can exchange messages with a quorum. Followers are skipped to save time."""
     if raft.role == FOLLOWER:
         return NEVER_ASKED
     hears = cluster.network.hears

@@ -1,13 +1,10 @@
-"""A disk that keeps what was synced, and after a crash any part of the rest.
+"""A simulated disk that keeps synced data, and after a crash an arbitrary part of the rest.
 
-As in node_image/runtime/files.py, written bytes stay in the process's memory until a sync passes them to the kernel:
+    written (process memory) -> flushed (a sync has begun) -> durable (the sync is complete)
 
-    written (the process's memory) -> handed (a sync has begun) -> durable (the sync is done)
-
-A killed process loses what was not handed over. Of what was, either everything is there, because the kernel has it, or
-nothing, because the thread had not come to it. Of what was handed over and is not durable, a power failure may lose:
-any end of a file, any sectors of the rest (they read as zeros), whole files that were never synced, and the newest
-removals (a journal keeps changes to the folder in order). A replacement that was in progress has happened or has not.
+A kill loses unflushed data, and either all or none of the flushed data that is not durable. A power failure can lose
+any suffix of that data, any of its sectors (which then read as zeros), files that were never synced, and the latest
+removals. An atomic replacement in progress either happens or does not.
 """
 
 from __future__ import annotations
@@ -25,25 +22,24 @@ SECTOR_BYTES: Final = 512
 
 @dataclass
 class _File:
-    """settled <= durable <= kernel <= handed <= len(data)."""
+    """A file's content and watermarks: settled <= durable <= kernel <= flushed <= len(data)."""
 
     data: bytearray = field(default_factory=bytearray)
-    handed: int = 0
+    flushed: int = 0
     kernel: int = 0
-    """A process found this much after a crash: no later kill loses it."""
+    """The length that is known to be in the page cache, and so survives any later kill."""
     durable: int = 0
     settled: int = 0
-    """This much was durable before the last sync that made the file longer."""
+    """The durable length before the last sync that extended the file."""
 
     @classmethod
-    def sound(cls, data: bytes | bytearray) -> _File:
-        """Everything in it is durable."""
+    def fully_synced(cls, data: bytes | bytearray) -> _File:
         return cls(bytearray(data), len(data), len(data), len(data))
 
 
 @dataclass(frozen=True)
 class Damage:
-    """Durable bytes that are lost, from this byte of a file on: a bit was flipped, or the file ends there."""
+    """A bit flip or truncation at offset `byte`. `lost` holds the original bytes, for repair."""
 
     file: str
     byte: int
@@ -68,7 +64,7 @@ class Disk:
         """Written bytes that were missing after a crash."""
 
     def read(self) -> dict[str, bytes]:
-        """Raises DiskError."""
+        """Returns the content of all files. Raises DiskError."""
         if self._files and DiskFailure.READS in self.failing:
             raise DiskError(f"{min(self._files)}: input/output error")
         return {name: bytes(file.data) for name, file in self._files.items()}
@@ -77,16 +73,15 @@ class Disk:
         self._files.setdefault(name, _File()).data += data
 
     def begin_sync(self, name: str) -> int:
-        """Hands over the file's content, and returns its size. Raises DiskError."""
+        """Flushes the file and returns its size. Raises DiskError."""
         file = self._files[name]
-        if file.handed < len(file.data):
+        if file.flushed < len(file.data):
             self._check_writable(name)
-        file.handed = len(file.data)
-        return file.handed
+        file.flushed = len(file.data)
+        return file.flushed
 
     def synced(self, name: str, size: int) -> None:
-        """A sync that began when the file had this size is done. Raises DiskError: then nobody knows how much of it is
-        durable, and the kernel may have dropped it."""
+        """Completes a sync that began at this size. After a DiskError, the durable length is unknown."""
         file = self._files.get(name)
         if file is None:
             return
@@ -99,30 +94,30 @@ class Disk:
         file.kernel = max(file.kernel, size)
 
     def truncate(self, name: str, size: int) -> None:
-        """The remaining part is durable: the file is synced at once."""
+        """Truncates the file and syncs it at once."""
         data = self._files[name].data
-        self._files[name] = _File.sound(data[:size])
+        self._files[name] = _File.fully_synced(data[:size])
 
     def remove(self, name: str) -> None:
         self._removed.append((name, self._files.pop(name)))
 
     def begin_replace(self, name: str, data: bytes) -> None:
-        """Raises DiskError."""
+        """Starts an atomic replacement. Raises DiskError."""
         self._check_writable(name)
         self._replacing.append((name, data))
 
     def replaced(self, name: str, data: bytes) -> None:
-        """Raises DiskError."""
+        """Completes an atomic replacement. Raises DiskError."""
         if DiskFailure.SYNCS in self.failing:
             raise DiskError(f"{name}: input/output error")
         self._replacing.remove((name, data))
-        self._files[name] = _File.sound(data)
+        self._files[name] = _File.fully_synced(data)
         self._removed.clear()
 
     def can_tear(self, name: str) -> bool:
         """Whether a power failure can interrupt a sync of this file half way."""
         file = self._files.get(name)
-        return file is not None and file.handed - file.durable > 1
+        return file is not None and file.flushed - file.durable > 1
 
     def _check_writable(self, name: str) -> None:
         if DiskFailure.FULL in self.failing:
@@ -139,13 +134,13 @@ class Disk:
         self._replacing.clear()
 
     def kill(self) -> None:
-        """The process is gone, but not what it had handed to the kernel."""
+        """Discards the data that a killed process had not passed to the kernel."""
         self._end_replacements()
         for name, file in list(self._files.items()):
-            self._keep(name, file, file.handed if self._rng.random() < 0.5 else file.kernel)
+            self._keep(name, file, file.flushed if self._rng.random() < 0.5 else file.kernel)
 
     def lose_power(self, tear: str | None = None) -> None:
-        """`tear`: a file that is being synced (`can_tear`): part of what the sync was to make durable remains."""
+        """Discards a random part of the unsynced data. The write to the file `tear` survives only in part."""
         self._end_replacements()
         if tear is not None:
             self._tear_in_two(tear, self._files[tear])
@@ -158,26 +153,26 @@ class Disk:
     def _end_replacements(self) -> None:
         for name, data in self._replacing:
             if self._rng.random() < 0.5:
-                self._files[name] = _File.sound(data)
+                self._files[name] = _File.fully_synced(data)
         self._replacing.clear()
 
     def _tear_in_two(self, name: str, file: _File) -> None:
         self.tears += 1
         file.settled = 0
-        self._keep(name, file, self._rng.randint(file.durable + 1, file.handed - 1))
+        self._keep(name, file, self._rng.randint(file.durable + 1, file.flushed - 1))
         file.durable = file.kernel
 
     def _tear(self, name: str, file: _File) -> None:
-        if file.durable == file.handed:
+        if file.durable == file.flushed:
             self._keep(name, file, file.durable)
             return
         file.settled = 0
-        kept = 0 if file.durable == 0 and self._rng.random() < 0.5 else self._rng.randint(file.durable, file.handed)
+        kept = 0 if file.durable == 0 and self._rng.random() < 0.5 else self._rng.randint(file.durable, file.flushed)
         self.tears += file.durable < kept
         self._keep(name, file, kept)
         if self._rng.random() < 0.3:
             self._lose_sectors(file)
-        file.durable = file.kernel = file.handed = len(file.data)
+        file.durable = file.kernel = file.flushed = len(file.data)
 
     def _keep(self, name: str, file: _File, size: int) -> None:
         self.lost_bytes += len(file.data) - size
@@ -185,7 +180,7 @@ class Disk:
             del self._files[name]
             return
         del file.data[size:]
-        file.handed = file.kernel = size
+        file.flushed = file.kernel = size
 
     def _lose_sectors(self, file: _File) -> None:
         for sector in range(file.durable // SECTOR_BYTES, len(file.data) // SECTOR_BYTES + 1):
@@ -193,16 +188,15 @@ class Disk:
             if begin < end and self._rng.random() < 0.4:
                 file.data[begin:end] = bytes(end - begin)
 
-    # Rot
+    # Corruption
 
     def harm(self, harm: Harm, rng: Random, among: Sequence[str] = ANY) -> Damage | None:
-        """Damages a durable file. None: there is none that could be damaged that way. `among`: patterns of the names
-        that may be hit."""
+        """Corrupts a durable file that matches a pattern in `among`. Returns None if no file is suitable."""
         files = [Durable(name, file.durable, file.settled) for name, file in self._files.items()]
-        wound = draw_wound(files, harm, rng, among)
-        if wound is None:
+        target = draw_wound(files, harm, rng, among)
+        if target is None:
             return None
-        name, byte, bit = wound
+        name, byte, bit = target
         return self._cut_short(name, byte) if bit is None else self._flip(name, byte, bit)
 
     def _flip(self, name: str, byte: int, bit: int) -> Damage:
@@ -213,15 +207,15 @@ class Disk:
 
     def _cut_short(self, name: str, byte: int) -> Damage:
         data = self._files[name].data
-        self._files[name] = _File.sound(data[:byte])
+        self._files[name] = _File.fully_synced(data[:byte])
         return Damage(name, byte, bytes(data[byte:]), Harm.TRUNCATION)
 
     def repair(self, damage: Damage) -> None:
-        """From the place with a second copy. Nothing happens if the file is gone."""
+        """Undoes the damage, if the file still exists."""
         file = self._files.get(damage.file)
         if file is None:
             return
         if damage.harm is Harm.BIT_FLIP and damage.byte < len(file.data):
             file.data[damage.byte : damage.byte + 1] = damage.lost
         elif damage.harm is Harm.TRUNCATION and damage.byte == len(file.data):
-            self._files[damage.file] = _File.sound(file.data + damage.lost)
+            self._files[damage.file] = _File.fully_synced(file.data + damage.lost)

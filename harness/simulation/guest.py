@@ -1,7 +1,7 @@
-"""The user's own client: it sends requests typed at the keyboard, through any node, and can repeat them.
+"""The client that sends requests typed by the user during a live simulation.
 
-It works like the clients of the workloads: its commands belong to a session, and a sequential read carries the highest
-log index that it has seen. But its operations are not judged, so it writes only to keys of its own.
+Like workload clients, it uses a session and tracks the highest index it has seen. Its operations are not checked, so it
+must not write to the workloads' keys.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from raftstorm.harness.workload import Workload, owner
 
 SESSION: Final = "you"
 PATIENCE_S: Final = 30.0
-"""The user may look at each message before there is an answer."""
+"""The request timeout. It is long because the user may step through every message."""
 AGAIN: Final = "again"
 
 
 class Guest:
-    """`answered`: the last answer, in words."""
+    """Sends the user's requests. `answered` describes the last response."""
 
     def __init__(self, cluster: SimulatedCluster, workloads: Sequence[Workload]) -> None:
         self._cluster = cluster
@@ -42,33 +42,33 @@ class Guest:
         self.answered: str | None = None
 
     def check(self, words: Sequence[str]) -> None:
-        """Raises BadInput."""
-        self._meant(words)
+        """Raises BadInput if the words are not a valid request."""
+        self._parse(words)
 
-    def ask(self, words: Sequence[str], tell: Callable[[str], object]) -> str:
-        """Sends a request; `tell` gets the answer, in words."""
-        node, request = self._meant(words)
+    def ask(self, words: Sequence[str], on_response: Callable[[str], object]) -> str:
+        """Sends a request and returns its description. The callback later receives the response's."""
+        node, request = self._parse(words)
         if is_command(request) and "seq" not in request:
             self._count += 1
             request |= {"session": SESSION, "seq": self._count, "opened": 0}
         if "seq" in request:
             self._last = request
         self.waiting += 1
-        self._cluster.world.spawn(self._do(node, request, tell), name="guest")
+        self._cluster.world.spawn(self._send(node, request, on_response), name="guest")
         return f"you -> {node}: {request_words(request)}"
 
-    def _meant(self, words: Sequence[str]) -> tuple[str, dict[str, Any]]:
+    def _parse(self, words: Sequence[str]) -> tuple[str, dict[str, Any]]:
         if len(words) < 2:
-            raise BadInput("ask takes a node, and what to ask it: ask n2 write x 5; ask leader read x.")
+            raise BadInput("ask takes a node and a request: ask n2 write x 5; ask leader read x.")
         node = whom(self._cluster, words[0])
         if list(words[1:]) == [AGAIN]:
             if self._last is None:
-                raise BadInput("You have sent no command yet that could be sent again.")
+                raise BadInput("There is no earlier command to send again.")
             return node, dict(self._last)
         try:
             request = parse_request(words[1:])
         except ValueError as error:
-            raise BadInput(f"A node does not understand that: {error}.") from error
+            raise BadInput(f"Invalid request: {error}.") from error
         if is_command(request):
             self._check_keys(request)
         if request.get("mode") == "sequential" and not request["min_index"]:
@@ -79,20 +79,20 @@ class Guest:
         keys = [request["key"]] if "key" in request else [step[1] for step in request.get("steps", ())]
         for key in keys:
             if owner(self._workloads, Invocation(f="write", key=str(key))) is not None:
-                raise BadInput(f"{key} belongs to the clients, whose writes are judged: take a key of another name.")
+                raise BadInput(f"{key} belongs to a checked workload: use another key.")
 
-    async def _do(self, node: str, request: Mapping[str, Any], tell: Callable[[str], object]) -> None:
+    async def _send(self, node: str, request: Mapping[str, Any], on_response: Callable[[str], object]) -> None:
         try:
-            answer = await self._session(node).ask(request)
+            response = await self._session(node).ask(request)
         except (Definite, Indefinite) as error:
-            unsure = isinstance(error, Indefinite) and request["op"] != "read"
-            came = f"{error}{'; it may have happened' if unsure else ''}"
+            indefinite = isinstance(error, Indefinite) and request["op"] != "read"
+            outcome = f"{error}{'; it may have happened' if indefinite else ''}"
         else:
-            self._newest = max(self._newest, answer.get("index", 0))
-            came = answer_words(answer)
+            self._newest = max(self._newest, response.get("index", 0))
+            outcome = answer_words(response)
         self.waiting -= 1
-        self.answered = f"{node} -> you: {came}"
-        tell(self.answered)
+        self.answered = f"{node} -> you: {outcome}"
+        on_response(self.answered)
 
     def _session(self, node: str) -> RaftKeyValue:
         if node not in self._sessions:
@@ -104,19 +104,19 @@ class Guest:
 
 
 def request_words(request: Mapping[str, Any]) -> str:
-    """'counter-add likes 1 (request 1 of session you)'"""
-    left_out = ("op", "session", "seq", "opened", "mode", "min_index", "timeout_s")
-    said = " ".join([request["op"], *(str(value) for name, value in request.items() if name not in left_out)])
+    """Returns a label such as 'counter-add likes 1 (request 1 of session you)'."""
+    hidden = ("op", "session", "seq", "opened", "mode", "min_index", "timeout_s")
+    text = " ".join([request["op"], *(str(value) for name, value in request.items() if name not in hidden)])
     if "seq" in request:
-        return f"{said} (request {request['seq']} of session {request['session']})"
+        return f"{text} (request {request['seq']} of session {request['session']})"
     if request.get("mode") == "sequential":
-        return f"{said}, as of entry {request['min_index']} or later"
-    return f"{said}, {request['mode']}" if "mode" in request else said
+        return f"{text}, as of entry {request['min_index']} or later"
+    return f"{text}, {request['mode']}" if "mode" in request else text
 
 
-def answer_words(answer: Mapping[str, Any]) -> str:
-    """'ok, entry 5'; 'ok, 1, as of entry 5'"""
-    if "value" in answer:
-        return f"ok, {answer['value']!r}, as of entry {answer.get('index')}"
-    facts = [f"{name} {answer[name]}" for name in ("token", "matched") if name in answer]
-    return ", ".join(["ok", *facts, f"entry {answer['index']}"] if "index" in answer else ["ok", *facts])
+def answer_words(response: Mapping[str, Any]) -> str:
+    """Returns a label such as 'ok, entry 5' or 'ok, 1, as of entry 5'."""
+    if "value" in response:
+        return f"ok, {response['value']!r}, as of entry {response.get('index')}"
+    parts = [f"{name} {response[name]}" for name in ("token", "matched") if name in response]
+    return ", ".join(["ok", *parts, f"entry {response['index']}"] if "index" in response else ["ok", *parts])

@@ -1,4 +1,4 @@
-"""What is in a simulated node: its role, term and vote, how far it is, and the end of its log."""
+"""Inspects a simulated node for the live screen: its role, term, vote, indexes and last log entries."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from raftstorm.harness.simulation.interface import (
 from raftstorm.harness.simulation.post import Post
 
 SHOWN: Final = 8
-"""Entries of a log, from its end."""
+"""The number of log entries to show."""
 
 
 def whom(cluster: SimulatedCluster, word: str) -> str:
-    """The node that is named, or has this role just now. Raises BadInput."""
+    """Resolves a node name or a role such as "leader" to a node name. Raises BadInput."""
     names = cluster.names
     if word in names:
         return word
     if word not in roles(names):
         raise unknown(word, [*names, *roles(names)])
     if cluster.leader is None:
-        raise BadInput(f"Nobody leads just now, so nobody is {word}.")
+        raise BadInput(f"Cannot resolve {word!r}: there is no leader at the moment.")
     return next(name for name in names if role_of(name, cluster.leader.name, names) == word)
 
 
-def look(cluster: SimulatedCluster, post: Post, name: str) -> dict[str, Any]:
-    """JSON values. `role` is None for a node that is down."""
+def look(cluster: SimulatedCluster, in_flight: Post, name: str) -> dict[str, Any]:
+    """Returns a node's state as JSON values. `role` is None if the node is down."""
     machine = cluster.machines[name]
     if machine.node is None:
         return {"name": name, "role": None}
@@ -44,7 +44,7 @@ def look(cluster: SimulatedCluster, post: Post, name: str) -> dict[str, Any]:
         "paused": machine.paused,
         "term": raft.term,
         "vote": raft.vote,
-        "votes": sorted({name, *post.voters(name, raft.term)}) if raft.vote == name else [],
+        "votes": sorted({name, *in_flight.voters(name, raft.term)}) if raft.vote == name else [],
         "leader": raft.leader,
         "commit": raft.commit,
         "applied": machine.node.replica.applied,
@@ -65,11 +65,11 @@ def look(cluster: SimulatedCluster, post: Post, name: str) -> dict[str, Any]:
 
 
 def entry_words(cluster: SimulatedCluster, index: int, term: int) -> str:
-    """What an entry says: 'write r1 = 5'."""
+    """Returns a label such as 'write r1 = 5' for a log entry."""
     written = cluster.safety.written(index, term)
     if written is None:
         return "part of a snapshot"
     kind, data = written
     if kind != COMMAND:
-        return "a new leader's first entry" if kind == NOOP else "another membership"
+        return "a new leader's first entry" if kind == NOOP else "a membership change"
     return describe_command(data)

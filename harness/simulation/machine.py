@@ -1,7 +1,6 @@
-"""A machine: the parts that survive a crash (a disk and clocks) and, while its process runs, a node.
+"""A simulated machine: a disk and clocks that survive crashes, and a node while its process runs.
 
-The node is the one that the container runs, down to its storage. Here every effect is carried out on a simulated disk
-and network, one by one, so that a crash can come between any two.
+The node's effects are executed one at a time, so that a crash can occur between any two.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ PERIOD_NS: Final = 1_000
 
 @dataclass(frozen=True)
 class DiskSpeed:
-    """Seconds, varied from half to one and a half times as much."""
+    """Mean latencies in seconds. Each operation takes 0.5 to 1.5 times as long."""
 
     sync_s: float = 0.0005
     replace_s: float = 0.002
@@ -49,7 +48,7 @@ SOUND: Final = DiskSpeed()
 
 @dataclass(frozen=True)
 class Oscillator:
-    """The machine's clocks: both run at its own rate, the monotonic one from its own start."""
+    """The rate and starting values of a machine's monotonic and wall clocks."""
 
     rate: float = 1.0
     offset_s: float = 0.0
@@ -59,7 +58,7 @@ class Oscillator:
 
 
 class Surroundings(Protocol):
-    """A machine's surroundings."""
+    """The parts of the cluster that a machine uses."""
 
     @property
     def world(self) -> VirtualWorld: ...
@@ -79,21 +78,21 @@ class Surroundings(Protocol):
 
 
 class Machine:
-    def __init__(self, around: Surroundings, config: NodeSettings, rng: Random, oscillator: Oscillator) -> None:
+    def __init__(self, context: Surroundings, config: NodeSettings, rng: Random, oscillator: Oscillator) -> None:
         self.name = config.node
         self.config = config
         self.node: Node | None = None
         self.pid = 0
-        """Of the current or last process. Each start gets a new one."""
-        self.disk = Disk(around.world.adopt(f"machine-{self.name}", Random(rng.getrandbits(64))))
+        """The id of the current or last process. Each start increments it."""
+        self.disk = Disk(context.world.adopt(f"machine-{self.name}", Random(rng.getrandbits(64))))
         self.speed = self.usual_speed = SOUND
         self.crash_in: int | None = None
         """Lose power after this many more effects."""
         self.crash_torn = False
-        """Lose power during a sync, part of which remains."""
+        """True if power will fail in the middle of the next sync."""
         self.paused = False
         self.damaged = False
-        """Whether a fault damaged the content of its disk: then refusing it is right."""
+        """True if a fault has corrupted the disk, in which case the node is right to refuse to start."""
         self.wall_shift_s = 0.0
         self.traces: list[bytes] = []
         """Lines of trace.jsonl."""
@@ -101,17 +100,17 @@ class Machine:
         """Lines of node.log."""
         self.cut_tails = 0
         self.removed_segments = 0
-        self._around = around
-        self._world = around.world
+        self._context = context
+        self._world = context.world
         self._rng = rng
         self._oscillator = oscillator
         self._inbox: list[Callable[[], None]] = []
         """Inputs that came while the process was paused."""
         self._wake_at = inf
-        self._told = (0, "", 0)
-        """Term, role and commit index that the witness last saw."""
+        self._reported_state = (0, "", 0)
+        """The term, role and commit index last reported to the observer."""
 
-    # A process's life
+    # Process lifecycle
 
     @property
     def runs(self) -> bool:
@@ -119,12 +118,12 @@ class Machine:
 
     @property
     def is_sound(self) -> bool:
-        """Whether its process takes part, with a disk as fast as usual."""
+        """True if the process is active and its disk is healthy."""
         able = self.node is not None and self.node.started and not self.paused
         return able and self.speed == self.usual_speed and not self.disk.failing
 
     def start(self) -> bool:
-        """False if it refuses to start from what the disk has."""
+        """Starts the node's process. Returns False if it cannot recover from its disk."""
         assert self.node is None, f"{self.name} runs"
         self.pid += 1
         self.crash_in = None
@@ -134,7 +133,9 @@ class Machine:
         try:
             rng = self._world.adopt(f"machine-{self.name}", Random(self._rng.getrandbits(64)))
             files = self.disk.read()
-            node = self._around.implementation.create_node(self.config, files, rng, self.clocks(), self._around.safety)
+            node = self._context.implementation.create_node(
+                self.config, files, rng, self.clocks(), self._context.safety
+            )
         except DiskError as error:
             self.say(f"ERROR   files: the process ends: {error}")
             return False
@@ -143,67 +144,66 @@ class Machine:
             self.say(f"{level} storage: the node must not start: {error}")
             return False
         except Exception as error:
-            self._say_failed(error)
+            self._log_failure(error)
             return False
         self.node = node
         self.say(f"INFO    raft: start: term {node.raft.term}, applied {node.replica.applied}")
-        self._tell("start", term=node.raft.term)
-        self._take(node, type(node).start)
-        if self.node is node:  # it has written down what it has recovered
-            self._around.implementation.observe(node, files, self._around.safety)
-            self._around.safety.compare_state(node)
+        self._notify("start", term=node.raft.term)
+        self._step(node, type(node).start)
+        if self.node is node:  # it survived writing its first trace record
+            self._context.implementation.observe(node, files, self._context.safety)
+            self._context.safety.compare_state(node)
         return True
 
     def write_down(self) -> None:
-        """A last line in its trace: the run ends here."""
+        """Writes a final trace record when the run ends."""
         if self.node is not None and not self.paused:
             for effect in self.node.stop(self.clocks()):
                 if type(effect).__name__ == "Trace":
                     self._trace(self.node, effect)
 
     def kill(self) -> None:
-        """SIGKILL."""
+        """Ends the process as SIGKILL would."""
         self._end()
         self.disk.kill()
 
     def lose_power(self, tear: str | None = None) -> None:
-        """`tear`: the file that is being synced, if part of that has to remain."""
+        """Cuts the power. The write in progress to the file `tear` survives only in part."""
         self._end()
         self.disk.lose_power(tear)
 
     def wipe(self, voters: frozenset[str]) -> int:
-        """Makes it another machine with the same name and an empty disk, for which these are the voters. Returns how
-        many files the lost one had."""
+        """Empties the disk and sets the initial voters. Returns the number of files removed."""
         assert self.node is None, f"{self.name} runs"
         files = len(self.disk.read())
         self.disk.wipe()
         self.config = replace(self.config, voters=voters)
-        self._around.safety.rules.on_replace(self.name)
+        self._context.safety.rules.on_replace(self.name)
         return files
 
     def _end(self) -> None:
         self.node = None
         self.paused = False
         self._inbox.clear()
-        self._around.ended(self)
-        self._tell("crash")
+        self._context.ended(self)
+        self._notify("crash")
 
     def pause(self) -> None:
-        """SIGSTOP."""
+        """Suspends the process as SIGSTOP would."""
         self.paused = True
-        self._tell("pause")
+        self._notify("pause")
 
     def resume(self) -> None:
-        """SIGCONT: inputs that have come meanwhile are processed in order; timers turn out to be late."""
+        """Resumes the process, which handles its queued inputs in order."""
         self.paused = False
-        self._tell("resume")
+        self._notify("resume")
         inbox, self._inbox = self._inbox, []
         for waiting in inbox:
             waiting()
 
-    def _tell(self, event: str, **facts: Any) -> None:
-        if self._around.witness is not None:
-            self._around.witness.happened(self.name, event, **facts)
+    def _notify(self, event: str, **fields: Any) -> None:
+        if self._context.witness is not None:
+            self._context.witness.happened(self.name, event, **fields)
 
     def clocks(self) -> Clocks:
         oscillator = self._oscillator
@@ -211,64 +211,64 @@ class Machine:
         return Clocks(oscillator.offset_s + passed, oscillator.epoch_s + passed + self.wall_shift_s)
 
     def say(self, line: str) -> None:
-        """Adds a line to its log."""
+        """Appends a line to the node's log."""
         self.log.append(f"{self._world.now() / NS:.6f} {self.name} {line}")
 
     # Inputs
 
     def hear(self, sender: str, message: Any) -> None:
-        """A peer's message."""
+        """Delivers a message from a peer."""
 
         def receive(node: Node, clocks: Clocks) -> list[Effect]:
-            self._around.safety.on_receive(node, sender, message, clocks)
+            self._context.safety.on_receive(node, sender, message, clocks)
             return node.peer_message(sender, message, clocks)
 
         self.give(receive)
 
-    def give(self, feed: Feed) -> None:
-        """An input for the current process; lost if there is none."""
+    def give(self, node_input: Feed) -> None:
+        """Passes an input to the process. It is queued during a pause, and lost if the process is down."""
         node = self.node
         if node is None:
             return
         if self.paused:
-            self._inbox.append(partial(self._give_to, node, feed))
+            self._inbox.append(partial(self._submit_to, node, node_input))
         else:
-            self._take(node, feed)
+            self._step(node, node_input)
 
-    def _give_to(self, node: Node, feed: Feed) -> None:
+    def _submit_to(self, node: Node, node_input: Feed) -> None:
         if self.node is node:
-            self.give(feed)
+            self.give(node_input)
 
-    def _take(self, node: Node, feed: Feed) -> None:
+    def _step(self, node: Node, node_input: Feed) -> None:
         try:
-            effects = feed(node, self.clocks())
-            self._around.safety.on_step(node)
-            if self._around.witness is not None:
-                self._tell_state(node)
-            self._carry_out(node, effects)
+            effects = node_input(node, self.clocks())
+            self._context.safety.on_step(node)
+            if self._context.witness is not None:
+                self._notify_state(node)
+            self._execute(node, effects)
         except DiskError as error:
             self.say(f"ERROR   files: the process ends: {error}")
             self.kill()
         except Exception as error:
-            self._say_failed(error)
+            self._log_failure(error)
             self.kill()
         self._wake_later()
 
-    def _say_failed(self, error: Exception) -> None:
+    def _log_failure(self, error: Exception) -> None:
         """Logs an exception of the node under test, and re-raises any other."""
         if isinstance(error, Violation):
             raise error
-        if not self._around.implementation.is_node_failure(error):
-            self._around.abort(error)
+        if not self._context.implementation.is_node_failure(error):
+            self._context.abort(error)
             raise error
         self.say("CRITICAL the node failed\n" + "".join(traceback.format_exception(error)).rstrip())
 
-    def _tell_state(self, node: Node) -> None:
+    def _notify_state(self, node: Node) -> None:
         state = (node.raft.term, node.raft.role, node.raft.commit)
-        if state != self._told:
-            self._told = state
+        if state != self._reported_state:
+            self._reported_state = state
             term, role, commit = state
-            self._tell("role", term=term, role=role.value, commit=commit)
+            self._notify("role", term=term, role=role.value, commit=commit)
 
     def _wake_later(self) -> None:
         node = self.node
@@ -289,20 +289,20 @@ class Machine:
             return
         self._wake_at = inf
         if node.deadline() <= self.clocks().monotonic:
-            self._take(node, type(node).tick)
+            self._step(node, type(node).tick)
         else:
             self._wake_later()
 
     # Effects
 
-    def _carry_out(self, node: Node, effects: Iterable[Effect]) -> None:
+    def _execute(self, node: Node, effects: Iterable[Effect]) -> None:
         for effect in effects:
             if self.crash_in is not None:
                 if self.crash_in == 0:
                     self._fail_power()
                     return
                 self.crash_in -= 1
-            _CARRY_OUT[type(effect).__name__](self, node, effect)
+            _EXECUTORS[type(effect).__name__](self, node, effect)
             if self.node is not node:
                 return
 
@@ -311,13 +311,13 @@ class Machine:
         self.lose_power(tear)
 
     def _send(self, node: Node, effect: Effect) -> None:
-        self._around.safety.on_send(self.name, effect.peer, effect.message)
-        self._around.network.send(self.name, effect.peer, effect.message)
+        self._context.safety.on_send(self.name, effect.peer, effect.message)
+        self._context.network.send(self.name, effect.peer, effect.message)
 
     def _reply(self, node: Node, effect: Effect) -> None:
-        if (application := self._around.safety.application) is not None:
+        if (application := self._context.safety.application) is not None:
             application.on_response(self.name, node.replica.applied, effect.connection, effect.response)
-        self._around.reply(self, effect.connection, effect.response)
+        self._context.reply(self, effect.connection, effect.response)
 
     def _write(self, node: Node, effect: Effect) -> None:
         self.disk.write(effect.file, effect.data)
@@ -327,12 +327,12 @@ class Machine:
         if self.crash_torn and self.disk.can_tear(effect.file):
             self._fail_power(tear=effect.file)
             return
-        handed = self._around.safety.rules.last_ready(self.name)
-        self._when_done(node, self.speed.sync_s, effect.token, partial(self._synced, effect.file, size, handed))
+        last_ready = self._context.safety.rules.last_ready(self.name)
+        self._when_done(node, self.speed.sync_s, effect.token, partial(self._synced, effect.file, size, last_ready))
 
-    def _synced(self, file: str, size: int, handed: int) -> None:
+    def _synced(self, file: str, size: int, last_ready: int) -> None:
         self.disk.synced(file, size)
-        self._around.safety.rules.on_synced(self.name, handed)
+        self._context.safety.rules.on_synced(self.name, last_ready)
 
     def _replace(self, node: Node, effect: Effect) -> None:
         self.disk.begin_replace(effect.file, effect.data)
@@ -375,7 +375,7 @@ class Machine:
         self.give(lambda node, clocks: node.synced(token, clocks))
 
 
-_CARRY_OUT: Final[dict[str, Callable[[Machine, Node, Any], None]]] = {
+_EXECUTORS: Final[dict[str, Callable[[Machine, Node, Any], None]]] = {
     "Send": Machine._send,
     "Reply": Machine._reply,
     "Write": Machine._write,

@@ -1,4 +1,4 @@
-"""What happens between and in the nodes, line by line, for the report's diagram of messages (messages.jsonl)."""
+"""Records messages and node events as messages.jsonl, for the report's message diagram."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.witness import Witness
 
 MOST_LINES: Final = 200_000
-"""The newest are kept: a failure is at the end, or is found from the history."""
+"""Only the newest lines are kept, because a safety violation ends the run."""
 
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -24,7 +24,7 @@ class Onlooker(Witness, Protocol):
 
 
 class MessageLog:
-    """`now`: the time (ns)."""
+    """A cluster observer that collects the lines of messages.jsonl."""
 
     def __init__(self) -> None:
         self.now: Callable[[], int] = lambda: 0
@@ -36,21 +36,21 @@ class MessageLog:
         self._describe = cluster.implementation.codec.describe
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
-        self._note(
+        self._record(
             "send", sender, peer=to, message=number, text=self._describe(message), term=getattr(message, "term", None)
         )
 
     def delivered(self, number: int, sender: str, to: str) -> None:
-        self._note("deliver", to, peer=sender, message=number)
+        self._record("deliver", to, peer=sender, message=number)
 
     def lost(self, number: int, sender: str, to: str) -> None:
-        self._note("drop", to, peer=sender, message=number)
+        self._record("drop", to, peer=sender, message=number)
 
-    def happened(self, node: str, event: str, **facts: Any) -> None:
-        self._note(event, node, **facts)
+    def happened(self, node: str, event: str, **fields: Any) -> None:
+        self._record(event, node, **fields)
 
-    def _note(self, event: str, node: str, **facts: Any) -> None:
-        self._lines.append({"time": self.now(), "event": event, "node": node, **facts})
+    def _record(self, event: str, node: str, **fields: Any) -> None:
+        self._lines.append({"time": self.now(), "event": event, "node": node, **fields})
 
     def encoded(self) -> bytes:
         return b"".join(_encode(line) + b"\n" for line in self._lines)

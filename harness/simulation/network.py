@@ -1,12 +1,7 @@
-"""A network that delays, loses, duplicates, reorders, cuts and clogs. Messages travel as `driver.wire`'s bytes.
+"""A simulated network that delays, drops, duplicates and reorders serialized messages.
 
-A message arrives at most once, as nodes may expect (driver.effects.Send) and as connections ensure. Raft's own messages
-are duplicated all the same, since Raft needs no such promise. A forwarded request is not: a leader that has just been
-deposed would refuse the second copy, and that refusal would be mistaken for the fate of the first.
-
-On a link from one node to another, messages arrive in the order in which they were sent, as over one connection, unless
-a fault hinders them. A corrupted message does not arrive, since its checksum is wrong. A message that would arrive
-while a link is cut is lost; one that is sent into a clogged link waits until the link is free again.
+Each directed link delivers in order unless a fault impairs it. A corrupted message is dropped, as a checksum would
+ensure. A message that arrives while its link is cut is lost. One sent into a clogged link waits until the link clears.
 """
 
 from __future__ import annotations
@@ -28,17 +23,17 @@ Deliver = Callable[[str, str, Any], None]
 
 
 class Gate(Protocol):
-    """Decides by hand what happens to messages."""
+    """Lets the user intercept individual messages."""
 
     def lets_in(self, number: int, sender: str, to: str, data: bytes) -> bool:
-        """Whether it arrives by itself. Otherwise the gate's owner calls `Network.arrive`, or never does."""
+        """Returns False to withhold a message, which can later be passed to `Network.arrive`."""
 
     def meddles(self, sender: str, to: str) -> bool:
         """Whether a message between these two is held now, or was recently held or dropped."""
 
 
 DELAY_S: Final = 0.001
-"""The delay of an unhindered message, varied from half to one and a half times as much."""
+"""The mean delay on a healthy link. Each message takes 0.5 to 1.5 times as long."""
 
 
 @dataclass
@@ -50,7 +45,7 @@ class _Direction:
     heard: int = 0
     """When a message last arrived (ns)."""
     free: int = 0
-    """When a narrow link will have carried everything sent (ns)."""
+    """The time (ns) at which a rate-limited link finishes its backlog."""
     cuts: int = 0
     clogs: int = 0
     hindrance: Hindrance = FREE
@@ -62,13 +57,13 @@ class Network:
     """`deliver(sender, to, message)` is called for each message that arrives."""
 
     def __init__(
-        self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, witness: Witness | None = None
+        self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, observer: Witness | None = None
     ) -> None:
         self._world = world
         self._rng = rng
         self._codec = codec
         self._deliver = deliver
-        self._witness = witness
+        self._observer = observer
         self._directions: dict[tuple[str, str], _Direction] = {}
         self._cached: tuple[object, bytes] = (None, b"")
         self.gate: Gate | None = None
@@ -85,8 +80,8 @@ class Network:
     def send(self, sender: str, to: str, message: Any) -> None:
         self.sent += 1
         number = self.sent
-        if self._witness is not None:
-            self._witness.sent(number, sender, to, message)
+        if self._observer is not None:
+            self._observer.sent(number, sender, to, message)
         if self._cached[0] is not message:  # one object goes to many peers
             self._cached = (message, self._codec.encode(message))
         data = self._cached[1]
@@ -94,15 +89,17 @@ class Network:
         if direction.clogs:
             direction.held.append((number, data))
         elif direction.hindrance is FREE:
-            self._post(direction, sender, to, number, data, self._fair_delay())
+            self._schedule(direction, sender, to, number, data, self._normal_delay())
         else:
             copies = 1 + (self._codec.may_duplicate(message) and self._rng.random() < direction.hindrance.duplicate)
-            self._brave(direction, sender, to, number, data, copies)
+            self._send_impaired(direction, sender, to, number, data, copies)
 
-    def _fair_delay(self) -> int:
+    def _normal_delay(self) -> int:
         return int(DELAY_S * NS * (0.5 + self._rng.random()))
 
-    def _brave(self, direction: _Direction, sender: str, to: str, number: int, data: bytes, copies: int) -> None:
+    def _send_impaired(
+        self, direction: _Direction, sender: str, to: str, number: int, data: bytes, copies: int
+    ) -> None:
         hindrance, rng = direction.hindrance, self._rng
         for _ in range(copies):
             if rng.random() < hindrance.loss or (hindrance.corrupt and rng.random() < hindrance.corrupt):
@@ -119,10 +116,10 @@ class Network:
                 late = delay + int(hindrance.slow_s * NS * rng.random())
                 self._world.call_at(self._world.now() + late, lambda: self._arrive(sender, to, number, data))
             else:
-                self._post(direction, sender, to, number, data, delay)
+                self._schedule(direction, sender, to, number, data, delay)
 
-    def _post(self, direction: _Direction, sender: str, to: str, number: int, data: bytes, delay: int) -> None:
-        """After everything sent before."""
+    def _schedule(self, direction: _Direction, sender: str, to: str, number: int, data: bytes, delay: int) -> None:
+        """Schedules delivery after all earlier messages on the link."""
         direction.arrives = at = max(direction.arrives, self._world.now() + delay)
         self._world.call_at(at, lambda: self._arrive(sender, to, number, data))
 
@@ -131,7 +128,7 @@ class Network:
             self.arrive(sender, to, number, data)
 
     def arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
-        """The message has come, and is lost if the link is cut."""
+        """Delivers a message, or drops it if the link is cut."""
         direction = self.direction(sender, to)
         if direction.cuts:
             link = Link(sender, to)
@@ -139,13 +136,13 @@ class Network:
             self._lose(number, sender, to)
             return
         direction.heard = self._world.now()
-        if self._witness is not None:
-            self._witness.delivered(number, sender, to)
+        if self._observer is not None:
+            self._observer.delivered(number, sender, to)
         self._deliver(sender, to, self._codec.decode(data))
 
     def _lose(self, number: int, sender: str, to: str) -> None:
-        if self._witness is not None:
-            self._witness.lost(number, sender, to)
+        if self._observer is not None:
+            self._observer.lost(number, sender, to)
 
     # Faults
 
@@ -161,21 +158,21 @@ class Network:
         self.direction(*link).clogs += 1
 
     def unclog(self, link: Link) -> None:
-        """The waiting messages arrive, all at once, in order."""
+        """Releases the link's queued messages in order."""
         direction = self.direction(*link)
         direction.clogs -= 1
         if not direction.clogs:
             held, direction.held = direction.held, []
             for number, data in held:
-                self._post(direction, *link, number, data, self._fair_delay())
+                self._schedule(direction, *link, number, data, self._normal_delay())
 
     def hinder(self, link: Link, hindrance: Hindrance) -> None:
-        """What happens to messages from now on. (`clog` sets clogging.)"""
+        """Sets the link's impairment. Clogging is set separately, by `clog`."""
         self.direction(*link).hindrance = hindrance
 
     @property
     def disturbed(self) -> list[Link]:
-        """Links that are clogged, or hindered."""
+        """The links that are clogged or impaired."""
         return [
             Link(*link)
             for link, direction in self._directions.items()
@@ -183,9 +180,9 @@ class Network:
         ]
 
     def is_fair(self, sender: str, to: str) -> bool:
-        """Whether nothing hinders messages that are sent now."""
-        by_hand = self.gate is not None and self.gate.meddles(sender, to)
-        return self.hears(sender, to) and self.direction(sender, to).hindrance is FREE and not by_hand
+        """Returns True if the link is neither cut, impaired nor intercepted."""
+        intercepted = self.gate is not None and self.gate.meddles(sender, to)
+        return self.hears(sender, to) and self.direction(sender, to).hindrance is FREE and not intercepted
 
     def has_heard(self, sender: str, to: str, since: int) -> bool:
         """Whether a message has arrived since a moment (ns), even if it was sent long before."""

@@ -1,4 +1,4 @@
-"""The post: what is on its way between nodes, and what somebody does to it by hand."""
+"""Tracks in-flight messages, and lets the user hold, drop or deliver them in a live simulation."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from raftstorm.harness.simulation.messages import MessageLog
 from raftstorm.harness.world.virtual import NS
 
 LATELY_NS: Final = NS
-"""Whoever waits for an election gives the nodes so much time after somebody meddled."""
+"""Liveness checks ignore a link for this long after the user has interfered with it."""
 
 
 @dataclass
 class Letter:
-    """A message that is on its way."""
+    """A message that has been sent and not yet delivered."""
 
     number: int
     sender: str
@@ -27,32 +27,32 @@ class Letter:
     """A short description of the message."""
     held: bool = False
     data: bytes | None = None
-    """Of one that has come, and is not let in."""
+    """The serialized message, once it has reached its destination while being held."""
 
     def __str__(self) -> str:
         return f"{self.number}  {self.sender} -> {self.to}  {self.words}{'  (held)' if self.held else ''}"
 
 
 class Post(MessageLog):
-    """A log of messages that knows those which are on their way, and the gate that they come through."""
+    """A message log that also acts as the network's `Gate`."""
 
     def __init__(self) -> None:
         super().__init__()
         self.under_way: dict[int, Letter] = {}
-        """By number, in the order in which they were sent."""
+        """The in-flight messages by number, oldest first."""
         self.arrived: Letter | None = None
-        """The last that did."""
+        """The last message that was delivered."""
         self._voters: dict[tuple[str, int], set[str]] = {}
         self._settled: set[int] = set()
-        """Those that hands have delivered or dropped, and that may still come by themselves."""
+        """Messages that the user has delivered or dropped, whose scheduled arrival must be ignored."""
         self._touched: dict[tuple[str, str], int] = {}
         self._cluster: SimulatedCluster | None = None
 
     def voters(self, candidate: str, term: int) -> list[str]:
-        """Whose votes have reached it."""
+        """Returns the nodes whose votes have reached the candidate."""
         return sorted(self._voters.get((candidate, term), ()))
 
-    # What the network tells.
+    # Callbacks from the network
 
     def attend(self, cluster: SimulatedCluster) -> None:
         super().attend(cluster)
@@ -65,12 +65,12 @@ class Post(MessageLog):
 
     def delivered(self, number: int, sender: str, to: str) -> None:
         super().delivered(number, sender, to)
-        letter = self.under_way.pop(number, None)
-        if letter is None:  # the second copy of one that was doubled
+        in_flight = self.under_way.pop(number, None)
+        if in_flight is None:  # the second copy of a duplicated message
             return
-        self.arrived = letter
+        self.arrived = in_flight
         assert self._cluster is not None
-        summary = self._cluster.implementation.codec.summarize(letter.message)
+        summary = self._cluster.implementation.codec.summarize(in_flight.message)
         if summary.kind == "vote_response" and not summary.reject:
             self._voters.setdefault((to, summary.term), set()).add(sender)
 
@@ -79,50 +79,55 @@ class Post(MessageLog):
         self.under_way.pop(number, None)
 
     def lets_in(self, number: int, sender: str, to: str, data: bytes) -> bool:
-        letter = self.under_way.get(number)
-        if letter is not None and letter.held:
-            letter.data = data
+        in_flight = self.under_way.get(number)
+        if in_flight is not None and in_flight.held:
+            in_flight.data = data
             return False
         return number not in self._settled
 
     def meddles(self, sender: str, to: str) -> bool:
-        lately = self._touched.get((sender, to))
-        return lately is not None and (
-            self.now() - lately < LATELY_NS
-            or any(letter.held and (letter.sender, letter.to) == (sender, to) for letter in self.under_way.values())
+        touched_at = self._touched.get((sender, to))
+        return touched_at is not None and (
+            self.now() - touched_at < LATELY_NS
+            or any(
+                in_flight.held and (in_flight.sender, in_flight.to) == (sender, to)
+                for in_flight in self.under_way.values()
+            )
         )
 
-    # What hands do.
+    # User commands
 
     def letter(self, number: int) -> Letter:
-        """Raises BadInput."""
+        """Returns an in-flight message. Raises BadInput for an unknown number."""
         if number not in self.under_way:
             raise BadInput(f"No message {number} is on its way: `messages` lists those that are.")
         return self.under_way[number]
 
     def hold(self, number: int) -> None:
-        """It does not arrive until it is delivered or dropped."""
+        """Withholds a message until the user delivers or drops it."""
         self._touch(number).held = True
 
     def drop(self, number: int) -> None:
-        letter = self._touch(number)
+        in_flight = self._touch(number)
         self._settled.add(number)
-        self.lost(number, letter.sender, letter.to)
+        self.lost(number, in_flight.sender, in_flight.to)
 
     def deliver(self, number: int) -> None:
-        """It arrives now, before all others."""
-        letter = self._touch(number)
+        """Delivers a message now, ahead of all others."""
+        in_flight = self._touch(number)
         assert self._cluster is not None
         self._settled.add(number)
-        data = self._cluster.implementation.codec.encode(letter.message) if letter.data is None else letter.data
-        self._cluster.network.arrive(letter.sender, letter.to, number, data)
+        data = (
+            self._cluster.implementation.codec.encode(in_flight.message) if in_flight.data is None else in_flight.data
+        )
+        self._cluster.network.arrive(in_flight.sender, in_flight.to, number, data)
 
     def let_go(self) -> None:
-        """All that is held arrives now, in the order in which it was sent."""
-        for number in [number for number, letter in self.under_way.items() if letter.held]:
+        """Delivers all held messages in the order in which they were sent."""
+        for number in [number for number, in_flight in self.under_way.items() if in_flight.held]:
             self.deliver(number)
 
     def _touch(self, number: int) -> Letter:
-        letter = self.letter(number)
-        self._touched[letter.sender, letter.to] = self.now()
-        return letter
+        in_flight = self.letter(number)
+        self._touched[in_flight.sender, in_flight.to] = self.now()
+        return in_flight

@@ -1,4 +1,4 @@
-"""A simulated run, stored as a run folder like any other."""
+"""Stores a simulated run in a run directory, in the same format as a real run."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FILES: Final = (LOG, TRACE)
 
 
 class NotKept(StoreError):
-    """There is no room for the run, which has finished: `simulated`."""
+    """The run finished but could not be stored. `simulated` holds its result."""
 
     def __init__(self, simulated: Simulated, why: StoreError) -> None:
         super().__init__(str(why))
@@ -36,8 +36,7 @@ class NotKept(StoreError):
 def record(
     plan: Plan, folder: RunFolder, *, command: str | None = None, tick: Tick = lambda phase, time: False
 ) -> Simulated:
-    """Simulates it and fills its folder. The options in run.json are the experiment as it was drawn; `simulation` has
-    what was asked for, and what was found. `command`: repeats the run; None: as it was typed. Raises NotKept."""
+    """Simulates a plan and stores the result. `command` defaults to this process's command line."""
     messages = MessageLog()
     simulated = simulate(plan, witness=messages, tick=tick)
     try:
@@ -55,7 +54,7 @@ def keep(
     command: str,
     by_hand: Sequence[Mapping[str, Any]] = (),
 ) -> None:
-    """`by_hand`: the user's commands during the run, with their times. Raises StoreError."""
+    """Writes the run directory. `by_hand` holds the user's commands in a live session. Raises StoreError."""
     if simulated.script is not None:
         folder.save_schedule(write_script(simulated.script))
     write_atomically(folder.history_path, b"".join(simulated.history))
@@ -66,13 +65,13 @@ def keep(
         make_folder(node)
         write_atomically(node / "trace.jsonl", b"".join(line + b"\n" for line in trace))
         write_atomically(node / "node.log", "".join(line + "\n" for line in simulated.logs[name]).encode())
-    run = _run(plan, folder, simulated, command)
+    run = _run_metadata(plan, folder, simulated, command)
     if by_hand:
         run["simulation"]["by_hand"] = by_hand
     folder.save_run(run)
 
 
-def _run(plan: Plan, folder: RunFolder, simulated: Simulated, command: str) -> dict[str, Any]:
+def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated, command: str) -> dict[str, Any]:
     return {
         "name": folder.name,
         "version": version("raftstorm"),

@@ -31,33 +31,33 @@ from raftstorm.harness.simulation.rules.requests import Requests
 
 COMPLETE: Final = "leaders-are-complete"
 NEWEST: Final = 64
-"""Entries that are compared when a node starts: a crash harms only the end of a log."""
+"""The number of entries among which a skipped one is searched for."""
 
 
 _position: Final = Struct("<QQB").pack
 
 
 class Violation(AssertionError):
-    """A broken promise: a finding, not an error of the test."""
+    """Unwinds the simulation after a safety violation. It is a finding, not a harness error."""
 
 
 class Broken(NamedTuple):
     rule: str
-    """Its lasting name."""
+    """The invariant's id."""
     text: str
     details: dict[str, Any]
-    """Who broke it, and the terms and indexes that tell how."""
+    """The nodes, terms and indexes involved."""
 
 
 Notice = Callable[[Broken], object]
 
 
 class Safety:
-    """`now`: the time (ns). `found` is called at the first violation. `running`: every node's Raft, with its clocks.
-    `fastest`: how many seconds the fastest of these counts in a true one.
+    """Receives all observations of a cluster and reports violations of the applicable invariants.
 
-    `notice` is called once for each rule that is broken about answers to clients: the run goes on, and shows what they
-    see of it."""
+    `found` is called at a fatal violation, and `notice` once for each invariant with a non-fatal one. `running` returns
+    the state and clocks of the running nodes. `fastest` is the rate of the fastest clock.
+    """
 
     def __init__(
         self,
@@ -81,17 +81,17 @@ class Safety:
         self._noticed: set[str] = set()
         self.leaders: dict[int, str] = {}
         self.committed: list[Committed] = []
-        """Entry i is at place i - 1."""
+        """The committed log. Entry i is at position i - 1."""
         self.rules = Rules(implementation, self.fail, self.note, self.committed)
         self.requests = Requests(self.note)
         self.steps = 0
-        """Inputs of nodes after which everything was checked."""
+        """The number of node inputs that have been checked."""
         self.hand_overs: set[tuple[str, int]] = set()
-        """Nodes that stood for election in a term because a leader handed over to them."""
+        """The candidate and term of each election that a leadership transfer started."""
         self.transfers: dict[str, tuple[int, float]] = {}
-        """For each leader that has begun to hand over: its term, and when that was by its monotonic clock."""
+        """The term and monotonic start time of each leader's last transfer."""
         self.installed = 0
-        """Snapshots that came over the network."""
+        """The number of snapshots that followers have installed."""
         self._entries: dict[tuple[int, int], tuple[int, int | None, bytes]] = {}
         """(index, term) -> kind, the previous entry's term, data."""
         self._hashes: dict[int, str] = {}
@@ -99,7 +99,7 @@ class Safety:
         """For each node: the last index whose hash was compared."""
         self._led: dict[str, tuple[int, int, int]] = {}
         self._restored: Snapshot | None = None
-        """The snapshot that the node which acts just now has installed."""
+        """The snapshot installed during the current step."""
 
     def on_receive(self, node: Node, sender: str, message: Any, clocks: Clocks) -> None:
         summary = self._summarize(message)
@@ -146,39 +146,40 @@ class Safety:
         self.rules.on_ready(raft, ready)
         self.requests.on_ready(ready)
         if raft.role == LEADER:
-            self._leads(raft, ready.entries)
+            self._check_leader(raft, ready.entries)
         if ready.entries:
             self._log_matching(raft, ready.entries)
         for entry in ready.committed:
-            self._commits(raft, entry)
+            self._check_commit(raft, entry)
         if ready.snapshot is not None:
             self.installed += 1
             self._restored = ready.snapshot
             index, term = ready.snapshot.index, ready.snapshot.term
             known = self.committed[index - 1].entry.term if index <= len(self.committed) else None
             if known != term:
-                what = f"{raft.id} installs a snapshot of a log that never was"
+                what = f"{raft.id} installs a snapshot that does not end with a committed entry"
                 self.fail("snapshot-of-no-log", what, node=raft.id, index=index, term=term)
 
     def on_step(self, node: Node) -> None:
-        """After every input of a node."""
+        """Runs the checks that follow every input."""
         self.steps += 1
         self.rules.on_step()
         self.requests.on_step(node)
         if self._restored is not None:
-            self._replaces_its_state(node, self._restored)
+            self._check_installed_state(node, self._restored)
             self._restored = None
         self.compare_state(node)
 
-    def _replaces_its_state(self, node: Node, snapshot: Snapshot) -> None:
-        """It has just installed the snapshot."""
+    def _check_installed_state(self, node: Node, snapshot: Snapshot) -> None:
         if node.replica.applied == snapshot.index and node.replica.snapshot_data() != snapshot.data:
             name = node.raft.id
-            what = f"{name} has installed a snapshot up to entry {snapshot.index}, and has another state than that"
+            what = (
+                f"{name} has installed a snapshot up to entry {snapshot.index}, but its state differs from the snapshot"
+            )
             self.fail("snapshots-replace-the-state", what, node=name, index=snapshot.index)
 
     def compare_state(self, node: Node) -> None:
-        """Its running hash with that of the others at the same index."""
+        """Compares the node's running hash with those of other nodes at the same index."""
         index = node.replica.applied
         before = self._checked.get(node.raft.id)
         if before == index:
@@ -187,25 +188,29 @@ class Safety:
         digest = node.replica.applied_hash
         known = self._hashes.setdefault(index, digest)
         if known != digest:
-            self._applies_something_else(node.raft.id, before, index, digest)
+            self._report_divergence(node.raft.id, before, index, digest)
 
     def on_send(self, sender: str, to: str, message: Any) -> None:
-        """A message that has left its node."""
         message = self._summarize(message)
         self.rules.on_send(sender, to, message)
         if message.transfer:
             self.hand_overs.add((sender, message.term))
 
-    def _applies_something_else(self, node: str, before: int | None, index: int, digest: str) -> None:
-        """Since it had applied the log up to `before`."""
+    def _report_divergence(self, node: str, before: int | None, index: int, digest: str) -> None:
+        """Reports a diverged state, naming the skipped entry if that explains the hash."""
         if before is not None and before < index <= len(self.committed):
             entries = [committed.entry for committed in self.committed[before:index]]
-            for place, left_out in enumerate(entries[:NEWEST]):
-                rest = entries[:place] + entries[place + 1 :]
+            for position, skipped in enumerate(entries[:NEWEST]):
+                rest = entries[:position] + entries[position + 1 :]
                 if running_hash(self._hashes[before], rest) == digest:
-                    what = f"{node} has applied the log up to entry {index}, and left out entry {left_out.index}"
-                    self.fail("every-entry-is-applied", what, node=node, index=left_out.index, applied=index)
-        self.fail("same-state", f"{node} applied something else up to entry {index}", node=node, index=index)
+                    what = f"{node} has applied the log up to entry {index}, but skipped entry {skipped.index}"
+                    self.fail("every-entry-is-applied", what, node=node, index=skipped.index, applied=index)
+        self.fail(
+            "same-state",
+            f"{node} has applied different entries than other nodes up to entry {index}",
+            node=node,
+            index=index,
+        )
 
     def on_start(self, raft: RaftState, recovered: Sequence[Entry] = (), lease_s: float = inf) -> None:
         self._checked.pop(raft.id, None)
@@ -215,12 +220,12 @@ class Safety:
         for entry in recovered:
             known = self._entries.get((entry.index, entry.term))
             if known is None or (known[0], known[2]) != (entry.kind, entry.data):
-                what = f"{raft.id} starts again with another entry {entry.index} of term {entry.term} than "
-                what += "anybody had stored" if known is None else "was stored there"
+                what = f"{raft.id} restarts with an entry {entry.index} of term {entry.term} that "
+                what += "no node had stored" if known is None else "differs from the one stored"
                 self.fail("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
 
     def on_snapshot(self, raft: RaftState, snapshot: Snapshot) -> None:
-        """One that the node has made, and stored."""
+        """Checks a snapshot that the node has created and stored."""
         if self.application is not None:
             self.application.on_snapshot(raft.id, snapshot)
         self.rules.on_snapshot(raft, snapshot)
@@ -233,18 +238,18 @@ class Safety:
             self.rules.forget_leader(term)
             self._entries = {key: entry for key, entry in self._entries.items() if key[1] != term}
 
-    def _leads(self, raft: RaftState, entries: Sequence[Entry]) -> None:
+    def _check_leader(self, raft: RaftState, entries: Sequence[Entry]) -> None:
         leader = self.leaders.get(raft.term)
         if leader is None:
             self.leaders[raft.term] = raft.id
             self._leader_completeness(raft)
-            self._leases_are_over(raft)
+            self._check_older_leases(raft)
         if leader not in (None, raft.id):
             what = f"{leader} and {raft.id} both lead term {raft.term}"
             self.fail("one-leader-a-term", what, node=raft.id, other=leader, term=raft.term)
         self._leader_append_only(raft, entries)
 
-    def _leases_are_over(self, elected: RaftState) -> None:
+    def _check_older_leases(self, elected: RaftState) -> None:
         """No other node may still answer reads by a lease of an older term (dissertation 6.4.1)."""
         for raft, clocks in self._running():
             if raft.role == LEADER and raft.term < elected.term:
@@ -255,16 +260,17 @@ class Safety:
                 self.fail("lease-is-over-first", what, node=raft.id, **terms)
 
     def _leader_completeness(self, raft: RaftState) -> None:
-        least = self._must_hold(raft.term)
-        if raft.last_index < least:
+        required = self._committed_before(raft.term)
+        if raft.last_index < required:
             what = (
-                f"{raft.id} leads term {raft.term} with a log up to entry {raft.last_index}, though entry {least} is "
+                f"{raft.id} leads term {raft.term} with a log up to entry {raft.last_index}, though entry "
+                f"{required} is "
             )
-            at = {"term": raft.term, "last_index": raft.last_index, "committed": least}
-            self.fail(COMPLETE, f"{what}committed", node=raft.id, **at)
-        if not least or raft.term_at(least) in (None, self.committed[least - 1].entry.term):
-            return  # the same entry stands behind equal logs: log matching has been checked
-        for index in range(max(raft.first_index, 1), least + 1):
+            details = {"term": raft.term, "last_index": raft.last_index, "committed": required}
+            self.fail(COMPLETE, f"{what}committed", node=raft.id, **details)
+        if not required or raft.term_at(required) in (None, self.committed[required - 1].entry.term):
+            return  # by log matching, all earlier entries agree too
+        for index in range(max(raft.first_index, 1), required + 1):
             entry = self.committed[index - 1].entry
             if raft.term_at(index) != entry.term:
                 what = (
@@ -272,7 +278,7 @@ class Safety:
                 )
                 self.fail(COMPLETE, what, node=raft.id, term=raft.term, index=index, entry_term=entry.term)
 
-    def _must_hold(self, term: int) -> int:
+    def _committed_before(self, term: int) -> int:
         """The last index committed by a leader of an earlier term."""
         for committed in reversed(self.committed):
             if committed.term < term:
@@ -280,7 +286,6 @@ class Safety:
         return 0
 
     def _leader_append_only(self, raft: RaftState, entries: Sequence[Entry]) -> None:
-        """`entries`: those that it has just added."""
         term, last_index, last_term = self._led.get(raft.id, (0, 0, 0))
         if term == raft.term:
             kept = raft.last_index >= last_index and raft.term_at(last_index) in (None, last_term)
@@ -297,13 +302,13 @@ class Safety:
             known = self._entries.setdefault((entry.index, entry.term), new)
             same = known[0] == new[0] and known[2] == new[2] and (known[1] == new[1] or None in (known[1], new[1]))
             if not same:
-                what = f"{raft.id} stores another entry {entry.index} of term {entry.term} than others have"
+                what = f"{raft.id} stores a different entry {entry.index} of term {entry.term} than other nodes"
                 self.fail("logs-match", what, node=raft.id, index=entry.index, term=entry.term)
             if known[1] is None:
                 self._entries[entry.index, entry.term] = new
             previous = entry.term
 
-    def _commits(self, raft: RaftState, entry: Entry) -> None:
+    def _check_commit(self, raft: RaftState, entry: Entry) -> None:
         if entry.index == len(self.committed) + 1:
             self.committed.append(Committed(entry, raft.term, self._now()))
             if self.application is not None:
@@ -313,22 +318,25 @@ class Safety:
             self.fail("commits-in-order", what, node=raft.id, index=entry.index, last=len(self.committed))
         known = self.committed[entry.index - 1].entry
         if known != entry:
-            what = f"{raft.id} commits another entry {entry.index} than others have committed there"
+            what = f"{raft.id} commits a different entry {entry.index} than other nodes"
             terms = {"term": raft.term, "entry_term": entry.term, "committed_term": known.term}
             self.fail("committed-for-good", what, node=raft.id, index=entry.index, **terms)
 
     def has_stored(self, index: int, holds: Callable[[bytes], bool]) -> bool:
         """Whether some node has stored such a command at this index."""
         return any(
-            at == index and kind == COMMAND and holds(data) for (at, _), (kind, _, data) in self._entries.items()
+            details == index and kind == COMMAND and holds(data)
+            for (details, _), (kind, _, data) in self._entries.items()
         )
 
     def note(self, rule: str, what: str, **details: Any) -> None:
+        """Reports a violation and lets the run continue, so that its effect on clients shows."""
         if rule not in self._noticed and rule not in self.not_applicable:
             self._noticed.add(rule)
             self.notice(Broken(rule, describe_violation(rule, what), details))
 
     def fail(self, rule: str, what: str, **details: Any) -> None:
+        """Reports a violation and ends the run, unless the invariant does not apply."""
         if rule in self.not_applicable:
             return
         text = describe_violation(rule, what)
@@ -338,7 +346,7 @@ class Safety:
 
 
 def running_hash(before: str, entries: Sequence[Entry]) -> str:
-    """As docs/reference/trace-format.md defines it."""
+    """Extends a running hash as defined in docs/reference/trace-format.md."""
     running = bytes.fromhex(before)
     for entry in entries:
         position = _position(entry.term, entry.index, entry.kind)

@@ -1,12 +1,9 @@
-"""One experiment in virtual time: the nodes, network, disks, clocks, clients, workloads and faults of a run, in one
-process and from one seed.
+"""Runs one experiment in virtual time, in one process and from one seed.
 
-    draw the swarm -> start -> wait for a leader
-        -> Conductor (clients and faults; heal; final reads; members side by side) -> peace
+    choose the swarm -> start -> wait for a leader -> clients and faults -> heal -> final reads -> quiet period
 
-The conductor is the one of real runs, over the simulated capabilities. Whatever the simulator sees that clients do not
-becomes a `Finding`: a broken safety property (safety.py) ends the run at once. So does a cluster that makes no progress
-after all faults have been lifted, or that does not settle (liveness).
+The coordinator is the same as in real runs. Each invariant violation becomes a `Finding`, and a safety violation ends
+the run at once.
 """
 
 from __future__ import annotations
@@ -54,7 +51,7 @@ from raftstorm.harness.simulation.watch import Watch
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
 PEACE_S: Final = 3.0
-"""After the final reads, with all faults lifted: nothing may change any more."""
+"""The length of the final quiet period, during which terms must not change."""
 
 
 @dataclass
@@ -62,9 +59,9 @@ class Simulated:
     """The result: everything that a run folder holds, in memory. Times in ns of virtual time."""
 
     experiment: Experiment
-    """As it was drawn: its kinds of fault are those that were possible."""
+    """The options after the swarm's choices."""
     script: Script | None = None
-    """The script that was played, if the faults were not drawn."""
+    """The schedule that replaced random faults, if any."""
     history: list[bytes] = field(default_factory=list)
     statuses: list[bytes] = field(default_factory=list)
     traces: dict[str, list[bytes]] = field(default_factory=dict)
@@ -72,33 +69,35 @@ class Simulated:
     phases: list[dict[str, Any]] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
     drawn: dict[str, Any] = field(default_factory=dict)
-    """What the swarm drew, for people."""
+    """The randomly chosen node and disk settings, for display."""
     implementation: str = ""
     invariants: dict[str, Any] = field(default_factory=dict)
     """Statements of the `checked` invariants and reasons for the `not_applicable` ones, by id."""
     interrupted: Interrupted | None = None
     states: States | None = None
-    """What each node held at the end. None: the run did not get there."""
+    """Each node's final state, or None if the run ended early."""
     end: int = 0
     messages: int = 0
     steps: int = 0
-    """Inputs of nodes, after each of which Raft's properties were checked."""
+    """The number of node inputs that were checked."""
     digest: str = ""
-    """Of everything above: equal for equal runs."""
+    """A hash of the whole run, for verifying determinism."""
 
 
 Tick = Callable[[str, int], bool]
-"""tick(phase, time): called every half second of virtual time. True: the main phase ends, in order."""
+"""A progress callback that receives the phase and the time. Returning True ends the main phase early."""
 
 
 def simulate(plan: Plan, *, witness: Onlooker | None = None, tick: Tick = lambda phase, time: False) -> Simulated:
-    """Runs it to its end. The experiment's seed decides everything, as long as no tick ends it."""
+    """Runs a plan to completion. The seed determines the result, unless `tick` ends the run early."""
     return Simulation(plan, witness, tick).run()
 
 
 class Simulation:
-    """For observers during the run. `world`: one with the experiment's seed and forks. `steered`: the user may ask for
-    faults in addition to those of the experiment."""
+    """A simulated run that can be inspected while it executes. `run` closes the implementation.
+
+    A custom `world` must have the experiment's seed and forks. With `steered`, the user can inject further faults.
+    """
 
     def __init__(
         self,
@@ -128,7 +127,7 @@ class Simulation:
         if experiment.swarm:
             rng_of_faults = self._world.random("swarm-faults")
             theme = draw_theme(rng_of_faults, plan.kinds)
-            plan = _drawn_plan(rng_of_faults, plan, theme, leases="leases" in self._implementation.features)
+            plan = _swarm_plan(rng_of_faults, plan, theme, leases="leases" in self._implementation.features)
         self._plan, experiment = plan, plan.experiment
         names = plan.node_names
         configs = swarm.configurations(rng, names, experiment.bug, theme, **experiment.node_config)
@@ -142,7 +141,7 @@ class Simulation:
         speed = swarm.disk_speed(rng)
         for machine in self.cluster.machines.values():
             machine.speed = machine.usual_speed = speed
-        self.outcome = Simulated(experiment, plan.script, drawn=_drawn(configs[names[0]], speed))
+        self.outcome = Simulated(experiment, plan.script, drawn=_displayed_settings(configs[names[0]], speed))
         skipped = self.cluster.safety.not_applicable
         self.outcome.implementation = self._implementation.name
         self.outcome.invariants = {
@@ -158,7 +157,7 @@ class Simulation:
 
     def run(self) -> Simulated:
         try:
-            self._world.run(self._live())
+            self._world.run(self._run_phases())
         except (Halted, Violation):
             if self.cluster.error is not None:
                 raise self.cluster.error from None
@@ -175,48 +174,49 @@ class Simulation:
             self._implementation.close()
         return self._collect()
 
-    async def _live(self) -> None:
+    async def _run_phases(self) -> None:
         world, cluster = self._world, self.cluster
         system = SimulatedSystem(cluster)
-        monitor = Monitor(world, system, cluster.nodes, self._saw, wall_base_ns=WALL_BASE_NS)
-        watch = Watch(cluster, partial(self._find, "liveness"))
+        monitor = Monitor(world, system, cluster.nodes, self._on_status, wall_base_ns=WALL_BASE_NS)
+        liveness = Watch(cluster, partial(self._find, "liveness"))
         cluster.start()
         monitor.start()
-        watching = world.spawn(watch.run(), name="watch")
+        liveness_task = world.spawn(liveness.run(), name="watch")
         with self._phase("waiting for a leader"):
             await wait_leader(world, monitor, LEADER_DEADLINE_S)
-        stage = Environment(world, system, cluster.nodes, capabilities(cluster))
-        by_hand = (
-            swarm.simulated(supported_kinds(kinds_for(stage.capabilities), cluster.implementation.features))
+        environment = Environment(world, system, cluster.nodes, capabilities(cluster))
+        manual_kinds = (
+            swarm.simulated(supported_kinds(kinds_for(environment.capabilities), cluster.implementation.features))
             if self._steered
             else None
         )
-        self.conductor = conductor = Coordinator(self._plan, stage, monitor, self.recorder, self._phase, by_hand)
-        await conductor.run()
-        if not conductor.caught_up:
+        self.conductor = coordinator = Coordinator(
+            self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
+        )
+        await coordinator.run()
+        if not coordinator.caught_up:
             what = "not every node has caught up with what is committed, long after all faults ended"
             self._find("liveness", "everybody-catches-up", what)
         with self._phase("peace"):
-            await self._peace()
-        watching.cancel()
+            await self._check_quiet_period()
+        liveness_task.cancel()
         monitor.stop()
 
-    def _saw(self, status: bytes) -> None:
-        """The status of each node, twice a second: often enough to show its progress, and seldom enough to cost
-        nothing."""
+    def _on_status(self, status: bytes) -> None:
+        """Records a polled node status and reports progress."""
         self.outcome.statuses.append(status)
-        wanted = self._tick(self.outcome.phases[-1]["name"], self._world.now())
-        if wanted and self.conductor is not None and self.conductor.interrupted is None:
+        stop = self._tick(self.outcome.phases[-1]["name"], self._world.now())
+        if stop and self.conductor is not None and self.conductor.interrupted is None:
             self.conductor.stop()
 
-    async def _peace(self) -> None:
+    async def _check_quiet_period(self) -> None:
         before = self._terms()
         await self._world.sleep(PEACE_S)
         if self._final_reads[EventType.INVOKE] and not self._final_reads[EventType.OK]:
             what = "no final read was answered, with all faults lifted and a leader elected"
             self._find("liveness", "reads-are-answered", what)
         if self._terms() != before:
-            what = f"terms go on changing without any fault: {before}, then {self._terms()}"
+            what = f"terms keep changing without any fault: {before}, then {self._terms()}"
             self._find("liveness", "leaders-stay", what)
 
     def _terms(self) -> dict[str, int]:
@@ -262,25 +262,25 @@ class Simulation:
 WALL_BASE_NS: Final = 1_700_000_000 * NS
 
 
-def _drawn_plan(rng: Random, plan: Plan, theme: Theme | None, *, leases: bool) -> Plan:
+def _swarm_plan(rng: Random, plan: Plan, theme: Theme | None, *, leases: bool) -> Plan:
     kinds = swarm.some_kinds(rng, plan.kinds, theme)
     workloads = swarm.some_workloads(rng, plan.workloads)
     read_mode = swarm.read_mode(rng) if leases else None
     concurrency = swarm.concurrency(rng, theme)
-    asked = plan.experiment
+    requested = plan.experiment
     experiment = msgspec.structs.replace(
-        asked,
+        requested,
         nemesis=tuple(kinds),
-        nemesis_interval=max(round(asked.interval_s * swarm.interval_factor(rng, theme), 3), 0.5),
+        nemesis_interval=max(round(requested.interval_s * swarm.interval_factor(rng, theme), 3), 0.5),
         workload=tuple(workload.name for workload in workloads),
-        read_mode=asked.read_mode or read_mode,
-        concurrency=asked.concurrency or concurrency,
+        read_mode=requested.read_mode or read_mode,
+        concurrency=requested.concurrency or concurrency,
     )
     occasions = () if theme is None else theme.occasions
     return replace(plan, experiment=experiment, kinds=kinds, workloads=workloads, occasions=occasions)
 
 
-def _drawn(config: Any, speed: Any) -> dict[str, Any]:
+def _displayed_settings(config: Any, speed: Any) -> dict[str, Any]:
     names = ("election_timeout_s", "heartbeat_interval_s", "snapshot_every_entries", "trailing_entries")
     return {name: round(getattr(config, name), 6) for name in names} | {"sync_s": speed.sync_s}
 

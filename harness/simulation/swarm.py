@@ -1,9 +1,7 @@
-"""Swarms: each simulated run draws its own composition: which faults are possible, and how strong they are.
+"""Swarm testing: each run picks its own subset of faults and workloads, and its own node, disk and clock settings.
 
-Runs with a little of everything meet the same average situations again and again. Runs that leave things out reach
-situations that those things would have hidden (Groce et al., "Swarm Testing", ISSTA 2012). So a run draws some of the
-kinds of fault, some variants of each, how often they come, some of the workloads if there are many, and properties of
-its nodes, disks and clocks.
+Runs with a little of everything keep reaching the same average situations. Runs that omit features reach situations
+which those features would mask (Groce et al., "Swarm Testing", ISSTA 2012).
 """
 
 from __future__ import annotations
@@ -28,19 +26,17 @@ KIND_SHARE: Final = 0.55
 VARIANT_SHARE: Final = 0.6
 INTERVAL_FACTORS: Final = (0.1, 0.2, 0.4)
 CONCURRENCIES: Final = ("2n", "6n")
-"""For runs without this option. Many processes wait at a leader that was cut off: it appends a long tail for them that
-no other log has."""
+"""The choices when `--concurrency` is not given. Many clients give an isolated leader a long divergent log."""
 MOST_WORKLOADS: Final = 3
 SHORT_SHARE: Final = 0.7
 READ_MODES: Final = (None, None, "lease")
-"""For runs without this option."""
+"""The choices when `--read-mode` is not given."""
 DRIFTS: Final = (0.0, 0.05, 0.05)
-"""Of monotonic clocks, in either direction. A lease is a tenth shorter than the time on which it rests: 1.05 / 0.95 is
-just within that."""
+"""Monotonic clock drifts in either direction. Rates of 1.05 and 0.95 are just within the lease margin of 10%."""
 
 
 def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
-    """The same kinds, without the variants that are only for real clusters."""
+    """Removes the fault variants that only work on real clusters."""
     names = {
         name: tuple(each for each, variant in kind.variants.items() if variant.simulated)
         for name, kind in kinds.items()
@@ -52,28 +48,28 @@ def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
 
 
 def some_kinds(rng: Random, kinds: Mapping[str, FaultKind], theme: Theme | None = None) -> dict[str, FaultKind]:
-    """At least one of them, if there is any; at least one variant of each. With a theme, those that it names."""
+    """Picks a non-empty subset of the kinds and of their variants, or those that the theme names."""
     if theme is not None:
         return {name: SomeVariants(kinds[name], variants) for name, variants in sorted(theme.variants.items())}
     names = sorted(kinds)
-    drawn = [name for name in names if rng.random() < KIND_SHARE]
-    if not drawn and names:
-        drawn = [rng.choice(names)]
-    return {name: SomeVariants(kinds[name], _some_variants(rng, kinds[name])) for name in drawn}
+    chosen = [name for name in names if rng.random() < KIND_SHARE]
+    if not chosen and names:
+        chosen = [rng.choice(names)]
+    return {name: SomeVariants(kinds[name], _some_variants(rng, kinds[name])) for name in chosen}
 
 
 def _some_variants(rng: Random, kind: FaultKind) -> tuple[str, ...]:
     names = list(kind.variants)
-    drawn = [name for name in names if rng.random() < VARIANT_SHARE]
-    return tuple(drawn or [rng.choice(names)])
+    chosen = [name for name in names if rng.random() < VARIANT_SHARE]
+    return tuple(chosen or [rng.choice(names)])
 
 
 def some_workloads(rng: Random, workloads: Sequence[Workload]) -> list[Workload]:
-    """One to three of them; if there are only two, both."""
+    """Picks one to three workloads, or all of them if there are fewer than three."""
     if len(workloads) < MOST_WORKLOADS:
         return list(workloads)
-    drawn = rng.sample(range(len(workloads)), rng.randint(1, MOST_WORKLOADS))
-    return [workloads[number] for number in sorted(drawn)]
+    chosen = rng.sample(range(len(workloads)), rng.randint(1, MOST_WORKLOADS))
+    return [workloads[number] for number in sorted(chosen)]
 
 
 def read_mode(rng: Random) -> str | None:
@@ -81,7 +77,7 @@ def read_mode(rng: Random) -> str | None:
 
 
 def interval_factor(rng: Random, theme: Theme | None = None) -> float:
-    """For the mean time between two faults of a kind."""
+    """Picks the multiplier for the mean time between two faults of one kind."""
     return rng.choice(INTERVAL_FACTORS) if theme is None else theme.interval_factor
 
 
@@ -90,12 +86,13 @@ def concurrency(rng: Random, theme: Theme | None = None) -> str:
 
 
 def configurations(
-    rng: Random, names: Sequence[str], bug: str | None, theme: Theme | None = None, **told: Any
+    rng: Random, names: Sequence[str], bug: str | None, theme: Theme | None = None, **overrides: Any
 ) -> dict[str, NodeSettings]:
-    """The same for all nodes except the name. `told`: options that are not drawn. Snapshots, segments and pieces are
-    usually small: events that are rare in a large log happen all the time in a small one. The part of the log that is
-    kept behind a snapshot depends on the number of entries between two snapshots. Usually it is short, so that
-    returning nodes get a snapshot; with a theme, always."""
+    """Picks the settings that all nodes share, apart from fixed `overrides`.
+
+    Snapshot intervals, segments and chunks are usually small, so that events which are rare in a large log happen
+    often. The log kept after a snapshot is usually short, so that returning nodes need the snapshot.
+    """
     election_timeout_s = (theme and theme.election_timeout_s) or rng.choice(ELECTION_TIMEOUTS_S)
     # Timeouts are relative to the node's own default, so that a commit that changes it shows up in simulations.
     election_timeout_s *= node_settings(node=names[0], peers=frozenset(names)).election_timeout_s / max(
@@ -113,7 +110,7 @@ def configurations(
         snapshot_chunk_bytes=300 if theme else rng.choice((300, 4_000, 256 * 1024)),
         segment_bytes=rng.choice((1_500, 10_000, 8 << 20)),
         session_ttl_entries=rng.choice((600, 3_000, 100_000)),
-        **told,
+        **overrides,
     )
     return {name: replace(shared, node=name) for name in names}
 
@@ -121,15 +118,17 @@ def configurations(
 def oscillators(
     rng: Random, names: Sequence[str], percent: float | None = None, theme: Theme | None = None
 ) -> dict[str, Oscillator]:
-    """Clocks run as fast or as slowly as this run permits: values in between show less. With a theme, one is slow and
-    all others are fast: they elect the next leader as early as they can, by the clock of the old one. `percent`: the
-    option's value."""
+    """Picks clock rates at the extremes of the allowed drift, which `percent` overrides.
+
+    With a theme, one clock is slow and the rest are fast, so a new leader is elected as early as possible by the old
+    one's clock.
+    """
     if percent is not None:
         rates = clock_rates(names, percent, rng)
         return {name: Oscillator(rates[name], rng.uniform(0, 1e5)) for name in names}
     if theme is not None:
-        slow, most = rng.choice(names), max(DRIFTS)
-        return {name: Oscillator(1 - most if name == slow else 1 + most, rng.uniform(0, 1e5)) for name in names}
+        slow, limit = rng.choice(names), max(DRIFTS)
+        return {name: Oscillator(1 - limit if name == slow else 1 + limit, rng.uniform(0, 1e5)) for name in names}
     drift = rng.choice(DRIFTS)
     return {name: Oscillator(1 + drift * rng.choice((-1, 1)), rng.uniform(0, 1e5)) for name in names}
 

@@ -1,7 +1,7 @@
-"""Themes: kinds of fault that only together bring about what some rule of Raft is for.
+"""Themes: fixed combinations of faults that together exercise a particular Raft rule.
 
-A run that draws its kinds and variants independently seldom has all of them, and many others besides that hide what
-these do. So some runs of a swarm have a theme: these kinds, with these variants, and nothing else.
+Independent random choices rarely produce such a combination without other faults that mask it, so some swarm runs use
+only the faults of one theme.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ ELECTION_TIMEOUTS_S: Final = (0.15, 0.3, 0.5)
 @dataclass(frozen=True)
 class Theme:
     variants: Mapping[str, tuple[str, ...]]
-    """By kind."""
+    """The allowed variants of each fault kind."""
     interval_factor: float = 0.4
-    """For the mean time between two faults of a kind."""
+    """The multiplier for the mean time between two faults of one kind."""
     election_timeout_s: float | None = None
-    """None: drawn."""
+    """A fixed election timeout, or None for a random one."""
     occasions: tuple[Occasion, ...] = ()
-    """Coincidences that only this theme has."""
+    """Extra combinations of simultaneous faults."""
 
 
 SHARE: Final = 0.5
-"""Of the runs that could have one."""
+"""The fraction of eligible runs that get a theme."""
 RETURN: Final = Theme(
     {"partition": ("isolate-leader",), "kill": ("deposed",)}, election_timeout_s=max(ELECTION_TIMEOUTS_S)
 )
@@ -38,7 +38,7 @@ RETURN: Final = Theme(
 OLD_MEMBERS: Final = Theme(
     {"partition": ("isolate-leader",), "membership": ("one", "minority")}, election_timeout_s=max(ELECTION_TIMEOUTS_S)
 )
-"""The same with a change of the members that nobody else has."""
+"""An isolated leader returns with a membership change that no other node has."""
 LATE_VOTES: Final = Theme(
     {
         "packets": ("slow-everywhere", "reordering-everywhere"),
@@ -53,7 +53,7 @@ LEASES: Final = Theme(
     {"partition": ("bridge", "majorities-ring"), "restart": ("storm-one", "storm-minority", "storm-deposed")},
     election_timeout_s=0.3,
 )
-"""Somebody does not hear the leader, which others confirm, and asks them for votes when they have been restarted."""
+"""A node that cannot hear the leader requests votes from restarted nodes that have confirmed its lease."""
 HAND_OVER: Final = Theme(
     {"partition": ("isolate-leader",), "membership": ("hand-over",), "packets": ("clogged-node", "clogged-groups")},
     election_timeout_s=max(ELECTION_TIMEOUTS_S),
@@ -80,13 +80,13 @@ IN_VAIN: Final = Theme(
         ),
     ),
 )
-"""Nodes that are asked back while they are down, for longer than their leader waits for them."""
+"""Nodes are added back while they are down, for longer than the leader waits for them to catch up."""
 THEMES: Final = (RETURN, OLD_MEMBERS, OLD_MEMBERS, LATE_VOTES, LEASES, IN_VAIN, HAND_OVER, SLOW_DISKS)
-"""One of them comes twice: what it is for takes luck besides."""
+"""One theme is listed twice because the situation it aims for is rare even then."""
 
 
 def draw_theme(rng: Random, kinds: Mapping[str, FaultKind]) -> Theme | None:
-    """One that is possible with these kinds; None for a run without a theme."""
+    """Picks a theme that these fault kinds allow, or None."""
     possible = [theme for theme in THEMES if all(_has(kinds, *each) for each in theme.variants.items())]
     return rng.choice(possible) if possible and rng.random() < SHARE else None
 

@@ -1,5 +1,7 @@
-"""A leader that hands over takes no commands meanwhile, so it gives up after an election timeout if nobody has taken
-over (dissertation, 3.10). It needs nobody's help for that, whatever is wrong around it."""
+"""Checks that a leader abandons a failed leadership transfer and accepts commands again (dissertation, 3.10).
+
+This needs no other node, so it must hold under any fault.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ class Transfers:
         self._cluster = cluster
 
     def look(self) -> Iterator[tuple[str, dict[str, Any]]]:
-        """Those that have gone on for too long, by their leaders' own clocks: in words, and who."""
+        """Yields the description and details of each transfer that is overdue by its leader's clock."""
         for name, (term, began) in self._cluster.safety.transfers.items():
             machine = self._cluster.machines[name]
             if machine.node is None or machine.paused:

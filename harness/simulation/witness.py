@@ -1,4 +1,4 @@
-"""What a simulated cluster reports as it happens, to whoever records or counts it."""
+"""The callback interface for recording or counting the events of a simulated cluster."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import Any, Protocol
 
 
 class Witness(Protocol):
-    """Sees what becomes of messages and of nodes. `number` pairs what was sent with what arrived."""
+    """Receives message and node events. `number` identifies a message from sending to delivery."""
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None: ...
     def delivered(self, number: int, sender: str, to: str) -> None: ...
     def lost(self, number: int, sender: str, to: str) -> None: ...
 
     def happened(self, node: str, event: str, **facts: Any) -> None:
-        """start, crash, pause, resume; role (term, role, commit) when one of them has changed."""
+        """Reports start, crash, pause, resume, or role (a change of term, role or commit index)."""

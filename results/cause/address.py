@@ -1,4 +1,4 @@
-"""Where in a report the evidence of a claim is, as the end of its address: #t=61.70-61.82&op=9947&q=key:r8."""
+"""Builds the URL fragment that shows a claim's evidence in the report, such as t=61.70-61.82&op=9947&q=key:r8."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from urllib.parse import quote
 from raftstorm.results.cause.claims import Claim
 
 AROUND_NS: Final = 50_000_000
-"""Shown on both sides."""
+"""The margin shown before and after the claim."""
 
 
 def stretch(claim: Claim) -> tuple[int, int] | None:
-    """The time to look at, in nanoseconds; None for a claim without one."""
+    """Returns the time range to show in nanoseconds, or None if the claim has no time."""
     if claim.time is None:
         return None
     until = claim.time if claim.until is None else claim.until
@@ -20,7 +20,7 @@ def stretch(claim: Claim) -> tuple[int, int] | None:
 
 
 def address(claim: Claim) -> str:
-    """Without the #; empty where there is nothing to look at."""
+    """Returns the fragment without "#". It is empty if the claim points to nothing."""
     shown = stretch(claim)
     parts = [] if shown is None else [f"t={shown[0] / 1e9:.3f}-{shown[1] / 1e9:.3f}"]
     parts += [] if claim.operation is None else [f"op={claim.operation}"]

@@ -1,7 +1,7 @@
-"""Answers that a node gave too early, or that do not fit what it did.
+"""Explains anomalies by responses that came too early or contradict the node's own state.
 
-A write is answered once its entry is committed and applied (Raft paper, 5.3). Whatever a node writes down after an
-answer must agree with it: what it knows to be committed only grows as long as its process lives.
+A write is acknowledged once it is committed and applied (Raft paper, 5.3). A process's commit index never decreases, so
+every later trace record must cover that write.
 """
 
 from __future__ import annotations
@@ -26,17 +26,19 @@ def answered_before_commit(operation: Operation, evidence: Evidence) -> Cause | 
     index = index_of(operation)
     if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
         return None
-    reign = evidence.vouched(operation)
+    leadership = evidence.vouched(operation)
     _, end = span_of(operation)
-    later = None if reign is None else evidence.lives[reign.node].after(end)
-    if reign is None or later is None or later.line is None or later.commit >= index:
+    later = None if leadership is None else evidence.lives[leadership.node].after(end)
+    if leadership is None or later is None or later.line is None or later.commit >= index:
         return None
     applied = later.applied >= index
-    did = f"{reign.node} {'applied and ' if applied else ''}acknowledged {described(operation)}, entry {index:,}"
+    action = (
+        f"{leadership.node} {'applied and ' if applied else ''}acknowledged {described(operation)}, entry {index:,}"
+    )
     return cause(
         APPLIED if applied else ANSWERED,
         [
-            of_operation(did, operation),
+            of_operation(action, operation),
             of_trace(f", though at {at_text(later.time, 3)} it knew only {later.commit:,} to be committed", later),
         ],
     )
@@ -44,29 +46,28 @@ def answered_before_commit(operation: Operation, evidence: Evidence) -> Cause | 
 
 def behind_the_client(operation: Operation, evidence: Evidence) -> Cause | None:
     """A sequential read names the index that its client has seen, and must not be answered from an older state."""
-    done, index = operation.completion, index_of(operation)
-    if operation.invoke.read != "sequential" or operation.outcome is not EventType.OK or done is None:
+    completion, index = operation.completion, index_of(operation)
+    if operation.invoke.read != "sequential" or operation.outcome is not EventType.OK or completion is None:
         return None
-    if index is None or done.min_index is None or index >= done.min_index:
+    if index is None or completion.min_index is None or index >= completion.min_index:
         return None
     return cause(
         CLIENTS_INDEX,
         [
             of_operation(f"{node_of(operation) or 'a node'} answered a read from entry {index:,}", operation),
-            of_operation(f", though the client had asked for entry {done.min_index:,} or later", operation),
+            of_operation(f", though the client had asked for entry {completion.min_index:,} or later", operation),
         ],
     )
 
 
 def ahead_of_its_state(operation: Operation, evidence: Evidence) -> Cause | None:
-    """A read named an index that its state had not reached: it answered what was there before, and later reads on the
-    same node show that the entry did its work there."""
+    """Detects a read that reported an index but returned the value from before that entry."""
     index, node = index_of(operation), node_of(operation)
     if operation.f not in READS or operation.outcome is not EventType.OK or index is None or node is None:
         return None
     on_key = evidence.on_key(operation.key)
     if any(other.outcome is EventType.INFO and writes(other, operation.value) for other in on_key):
-        return None  # it may have been there once more
+        return None  # an indefinite write may have restored the value
     last = last_write(on_key, index)
     if last is None or last.invoked > operation.returned or writes(last, operation.value):
         return None
@@ -85,7 +86,7 @@ def ahead_of_its_state(operation: Operation, evidence: Evidence) -> Cause | None
 
 
 def _is_after(read: Operation, write: Operation, on_key: Sequence[Operation]) -> bool:
-    """Whether it saw what this write had left, by its own index too."""
+    """Returns True if both the read's value and its index show this write."""
     index = index_of(read)
     seen = read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
     return seen and index is not None and last_write(on_key, index) == write

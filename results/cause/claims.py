@@ -1,4 +1,4 @@
-"""What is said about a cause: a sentence in parts, each with what proves it."""
+"""The data model of a cause: a sentence made of claims, each with a pointer to its evidence."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import msgspec
 
 UNKNOWN = ""
-"""The rule of a cause that only says what is known."""
+"""The rule id of an unexplained anomaly."""
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -20,24 +20,22 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     operation: int | None = None
     """The event index of its invocation."""
     key: str | None = None
-    """The operation's."""
+    """The operation's key."""
     fault: str | None = None
-    """The id by which the history knows it."""
+    """The fault's id in the history."""
     node: str | None = None
-    """In whose trace or log it is."""
+    """The node whose trace or log holds the evidence. Line numbers start at 1."""
     trace_line: int | None = None
-    """From 1."""
     log_line: int | None = None
-    """From 1."""
 
 
 class Cause(msgspec.Struct, frozen=True, kw_only=True):
     rule: str
-    """The lasting name of what was broken: reads-are-confirmed, ...; UNKNOWN where the evidence does not tell."""
+    """The id of the violated invariant, or `UNKNOWN`."""
     text: str
     claims: tuple[Claim, ...]
     anomalies: tuple[int, ...] = ()
-    """Places in verdict.json's `anomalies` of what it explains, the clearest first."""
+    """The positions of the explained anomalies in verdict.json, clearest first."""
 
 
 def cause(rule: str, claims: Sequence[Claim]) -> Cause:

@@ -1,7 +1,7 @@
-"""Commands that did the wrong thing, though the log was right.
+"""Explains anomalies by commands that were executed incorrectly although the log is consistent.
 
-What a command does is decided by the state machine, in the order of the log (Raft paper, section 2), and a request that
-is sent again takes effect once (Ongaro's dissertation, 6.3).
+Commands are evaluated in log order (Raft paper, section 2), and a retried request takes effect once (dissertation,
+6.3).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TIMES: Final = {2: "twice", 3: "three times"}
 
 
 def took_effect_again(operation: Operation, evidence: Evidence) -> Cause | None:
-    """A read shows a request as often as several sends of it took effect."""
+    """Detects a read that shows the value of a retried request more than once."""
     if operation.f != "read" or operation.outcome is not EventType.OK or not isinstance(operation.value, list):
         return None
     counts = Counter(canonical(value) for value in operation.value)
@@ -54,8 +54,7 @@ def took_effect_again(operation: Operation, evidence: Evidence) -> Cause | None:
 
 
 def answered_as_two(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Two sends of one request were answered with entries of their own, though the later one should get the answer that
-    is kept."""
+    """Detects two attempts of one request that were acknowledged with different log indexes."""
     index, session = index_of(operation), _session(operation)
     if operation.f not in REQUESTS or operation.outcome is not EventType.OK or index is None or session is None:
         return None
@@ -93,13 +92,12 @@ def answered_for_another(operation: Operation, evidence: Evidence) -> Cause | No
 
 
 def _is_same(one: Operation, other: Operation) -> bool:
-    """Whether they are sends of one request, which share an answer."""
+    """Returns True if the operations are attempts of the same request."""
     own = (one.f, one.key, one.invoke.value, _session(one))
     return one.invoked == other.invoked or own == (other.f, other.key, other.invoke.value, _session(other))
 
 
 def _session(operation: Operation) -> str | None:
-    """Answers name it."""
     return None if operation.completion is None else operation.completion.session
 
 
@@ -108,7 +106,7 @@ def _times(count: int) -> str:
 
 
 def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None:
-    """A compare-and-set matched a value that the same leader had replaced before, in the log that both are in."""
+    """Detects a compare-and-set that matched a value which the same leader had already overwritten."""
     index = index_of(operation)
     if operation.f != "cas" or operation.outcome is not EventType.OK or not operation.matched or index is None:
         return None

@@ -1,4 +1,4 @@
-"""Which nodes could reach no quorum, and since when, from the partitions in force."""
+"""Determines from the active partitions whether a node was isolated from a quorum, and since when."""
 
 from __future__ import annotations
 
@@ -11,32 +11,31 @@ from raftstorm.results.report.values import listing, mapping
 
 class Cut(NamedTuple):
     fault: str
-    """Without which the node would not have been cut off."""
+    """The id of the partition that completed the isolation."""
     since: int
 
 
 def cut_off(node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str]) -> Cut | None:
     """None if the node could reach a quorum, both ways, at that time."""
     partitions = [fault for fault in faults if fault.kind == "partition" and fault.effective]
-    if not _alone(node, time, partitions, nodes):
+    if not _is_isolated(node, time, partitions, nodes):
         return None
     begins = {fault.from_ns: fault.id for fault in partitions}
     ends = {fault.end.time for fault in partitions if fault.end is not None}
     since = time
     for change in sorted((moment for moment in {*begins, *ends} if moment <= time), reverse=True):
-        if not _alone(node, change, partitions, nodes):
+        if not _is_isolated(node, change, partitions, nodes):
             break
         since = change
     return Cut(begins.get(since, ""), since)
 
 
 def in_force(fault: Fault, time: int) -> bool:
-    """From when it was asked for until somebody began to lift it. It took effect in between and not at once, but what
-    proves that comes later still."""
+    """Returns True between a fault's request and the start of its removal. Its exact onset is unknown."""
     return fault.effective and fault.from_ns <= time and (fault.end is None or time < fault.end.time)
 
 
-def _alone(node: str, time: int, partitions: Sequence[Fault], nodes: Sequence[str]) -> bool:
+def _is_isolated(node: str, time: int, partitions: Sequence[Fault], nodes: Sequence[str]) -> bool:
     links = {link for fault in partitions if in_force(fault, time) for link in _links(fault)}
     others = [other for other in nodes if other != node]
     reached = [other for other in others if not {f"{node}->{other}", f"{other}->{node}"} & links]
@@ -44,6 +43,6 @@ def _alone(node: str, time: int, partitions: Sequence[Fault], nodes: Sequence[st
 
 
 def _links(fault: Fault) -> Iterator[str]:
-    """ "n1->n2": what n1 sends does not reach n2."""
+    """Yields the partition's cut links in the form "n1->n2"."""
     value = mapping(fault.begun.value if fault.begun is not None else None)
     yield from (link for link in listing(value.get("cut")) if isinstance(link, str))

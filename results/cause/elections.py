@@ -1,8 +1,6 @@
-"""Leaders that should not have been elected.
+"""Explains anomalies by leaders that should not have been elected (Raft paper, 5.2 and 5.4.1).
 
-A node votes for nobody whose log is behind its own, and for one candidate in each term, which it remembers when it
-starts again; a leader has the votes of a majority (Raft paper, 5.2 and 5.4.1, figure 2). Traces show each vote together
-with the log that the voter had. Where nodes were only asked now and then, nothing can be said about votes.
+This needs traces, which record each vote together with the voter's log. Polled statuses are not enough.
 """
 
 from __future__ import annotations
@@ -31,92 +29,103 @@ class Wrong(NamedTuple):
 
 
 class Elections:
-    """All of a run."""
+    """Finds all invalid elections of a run."""
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        self._lives = {name: life for name, life in evidence.lives.items() if life.is_traced}
-        found = [*self._behind(), *self._twice(), *self._too_few()] if self._lives else []
-        self.found = sorted(found, key=lambda wrong: wrong.time)
+        self._timelines = {name: timeline for name, timeline in evidence.lives.items() if timeline.is_traced}
+        found = [*self._outdated_winners(), *self._double_votes(), *self._minority_winners()] if self._timelines else []
+        self.found = sorted(found, key=lambda election: election.time)
 
     def explain(self, operations: Sequence[Operation]) -> Cause | None:
-        """The first before they ended."""
+        """Returns the first invalid election before the operations ended."""
         end = end_of(operations, self._evidence)
-        return next((wrong.why for wrong in self.found if wrong.time <= end), None)
+        return next((election.why for election in self.found if election.time <= end), None)
 
-    def _behind(self) -> Iterator[Wrong]:
-        """A voter's own log was better than the candidate's."""
-        for reign in self._evidence.reigns:
-            stood = _stood(self._lives[reign.node], reign)
-            votes = (_vote(life, reign) for name, life in self._lives.items() if name != reign.node)
+    def _outdated_winners(self) -> Iterator[Wrong]:
+        """Yields elections in which a voter's log was more up to date than the winner's."""
+        for leadership in self._evidence.reigns:
+            candidate = _candidate_state(self._timelines[leadership.node], leadership)
+            votes = (
+                _vote(timeline, leadership) for name, timeline in self._timelines.items() if name != leadership.node
+            )
             for vote in votes:
-                # One that knows the leader may have got entries from it.
-                if stood is None or vote is None or vote.leader is not None or not _is_better(vote, stood):
+                # A voter that knows the leader may already have its entries.
+                if candidate is None or vote is None or vote.leader is not None or not _is_better(vote, candidate):
                     continue
-                yield Wrong(reign.begin, _told_behind(reign, stood, vote))
+                yield Wrong(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
 
-    def _twice(self) -> Iterator[Wrong]:
-        """Two led in one term, and somebody has voted for both."""
+    def _double_votes(self) -> Iterator[Wrong]:
+        """Yields terms with two leaders and a node that voted for both."""
         for one, other in combinations(self._evidence.reigns, 2):
             if one.term != other.term or one.node == other.node:
                 continue
-            for life in self._lives.values():
-                first, second = _vote(life, one), _vote(life, other)
+            for timeline in self._timelines.values():
+                first, second = _vote(timeline, one), _vote(timeline, other)
                 if first is not None and second is not None:
-                    yield Wrong(max(one.begin, other.begin), _told_twice(first, second))
+                    yield Wrong(max(one.begin, other.begin), _double_vote_cause(first, second))
                     break
 
-    def _too_few(self) -> Iterator[Wrong]:
-        """Most voters cannot have voted for it."""
-        for reign in self._evidence.reigns:
-            voters = reign.elected.voters
-            if voters is None or reign.node not in voters or not voters <= self._lives.keys():
+    def _minority_winners(self) -> Iterator[Wrong]:
+        """Yields leaders for which a majority cannot have voted."""
+        for leadership in self._evidence.reigns:
+            voters = leadership.elected.voters
+            if voters is None or leadership.node not in voters or not voters <= self._timelines.keys():
                 continue
-            perhaps = [name for name in sorted(voters) if name == reign.node or _may_have(self._lives[name], reign)]
-            if len(perhaps) <= len(voters) // 2:
-                yield Wrong(reign.begin, _told_too_few(reign, perhaps, len(voters)))
+            possible_voters = [
+                name
+                for name in sorted(voters)
+                if name == leadership.node or _may_have_voted(self._timelines[name], leadership)
+            ]
+            if len(possible_voters) <= len(voters) // 2:
+                yield Wrong(leadership.begin, _minority_cause(leadership, possible_voters, len(voters)))
 
 
-def _vote(life: Life, reign: Reign) -> Moment | None:
+def _vote(timeline: Life, leadership: Reign) -> Moment | None:
     """The first line that shows the node's vote for this leader."""
-    return next((moment for moment in life.moments if (moment.term, moment.vote) == (reign.term, reign.node)), None)
+    return next(
+        (state for state in timeline.moments if (state.term, state.vote) == (leadership.term, leadership.node)), None
+    )
 
 
-def _stood(life: Life, reign: Reign) -> Moment | None:
-    """What the leader was when it asked for votes. As the leader it has appended an entry already."""
-    asked = (moment for moment in life.moments if (moment.term, moment.role) == (reign.term, "candidate"))
-    return next(asked, None)
+def _candidate_state(timeline: Life, leadership: Reign) -> Moment | None:
+    """Returns the leader's state as a candidate, before it appended its first entry."""
+    candidacies = (state for state in timeline.moments if (state.term, state.role) == (leadership.term, "candidate"))
+    return next(candidacies, None)
 
 
 def _is_better(voter: Moment, candidate: Moment) -> bool:
-    """By the term of the last entry, then by length (5.4.1)."""
+    """Compares logs by last term, then by length (Raft paper, 5.4.1)."""
     if voter.last_term is None or candidate.last_term is None:
         return False
     return (voter.last_term, voter.last_index) > (candidate.last_term, candidate.last_index)
 
 
-def _may_have(life: Life, reign: Reign) -> bool:
-    """Unless it says after the election that it is in an earlier term, or has not voted so in this one."""
-    later = life.after(reign.begin)
-    if later is None or later.term > reign.term:
+def _may_have_voted(timeline: Life, leadership: Reign) -> bool:
+    """Returns False only if the node's trace proves that it did not vote for this leader."""
+    later = timeline.after(leadership.begin)
+    if later is None or later.term > leadership.term:
         return True
-    return later.term == reign.term and later.vote == reign.node
+    return later.term == leadership.term and later.vote == leadership.node
 
 
-def _told_behind(reign: Reign, stood: Moment, vote: Moment) -> Cause:
+def _outdated_winner_cause(leadership: Reign, candidate: Moment, vote: Moment) -> Cause:
     own = f"up to entry {vote.last_index:,} of term {vote.last_term}"
-    its = f"{reign.node}'s only up to entry {stood.last_index:,} of term {stood.last_term}"
+    its = f"{leadership.node}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
     return cause(
         COMPLETE,
         [
-            of_trace(f"{vote.node} voted for {reign.node} in term {reign.term}, though its own log went {own}", vote),
-            of_trace(f" and {its}", stood),
-            of_trace(f", and {reign.node} was elected", reign.elected),
+            of_trace(
+                f"{vote.node} voted for {leadership.node} in term {leadership.term}, though its own log went {own}",
+                vote,
+            ),
+            of_trace(f" and {its}", candidate),
+            of_trace(f", and {leadership.node} was elected", leadership.elected),
         ],
     )
 
 
-def _told_twice(first: Moment, second: Moment) -> Cause:
+def _double_vote_cause(first: Moment, second: Moment) -> Cause:
     first, second = sorted((first, second), key=lambda vote: vote.time)
     restarted = first.pid != second.pid
     then = ", and when it had started again" if restarted else ", and then"
@@ -129,9 +138,14 @@ def _told_twice(first: Moment, second: Moment) -> Cause:
     )
 
 
-def _told_too_few(reign: Reign, perhaps: Sequence[str], voters: int) -> Cause:
-    who = f"nobody but {perhaps[0]} itself" if len(perhaps) == 1 else f"only {listed(perhaps)}"
+def _minority_cause(leadership: Reign, possible_voters: Sequence[str], voters: int) -> Cause:
+    who = f"nobody but {possible_voters[0]} itself" if len(possible_voters) == 1 else f"only {listed(possible_voters)}"
     return cause(
         QUORUM,
-        [of_trace(f"{reign.node} led term {reign.term}, though of {voters} voters {who} voted for it", reign.elected)],
+        [
+            of_trace(
+                f"{leadership.node} led term {leadership.term}, though of {voters} voters {who} voted for it",
+                leadership.elected,
+            )
+        ],
     )

@@ -1,4 +1,4 @@
-"""What a run has left behind, as rules ask for it."""
+"""Indexes a run's history, faults and node traces for the root-cause rules."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftstorm.results.report.faults import Fault, pair
 from raftstorm.results.report.values import mapping, mappings, whole
 
 OBSERVING: Final = frozenset({"read", "get", "contains", "watch", "catch-up"})
-"""Operations that become no entry of the log: their index is that of the state that they saw."""
+"""Operations that create no log entry. Their index is that of the state they read."""
 
 WRITES: Final = ("write", "put", "cas")
 
@@ -28,11 +28,11 @@ class Evidence:
     """When the last event was recorded."""
     traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
     run: Mapping[str, Any] = field(default_factory=dict)
-    """run.json; nothing for a history without a run."""
+    """The content of run.json, or empty for a standalone history."""
     statuses: Sequence[Mapping[str, Any]] = ()
     """status.jsonl, which is needed only where there are no traces."""
     logs: Mapping[str, str] = field(default_factory=dict)
-    """By node; needed where there are no traces."""
+    """Each node's log, needed only where there are no traces."""
 
     @classmethod
     def of(
@@ -48,7 +48,7 @@ class Evidence:
 
     @cached_property
     def lives(self) -> Mapping[str, Life]:
-        """Of the nodes of which something can be laid beside the history."""
+        """The timeline of each node whose records can be aligned with the history."""
         return lives(self.traces, whole(self.run.get("mono_base_ns")), self.end_ns) or heard(self.statuses)
 
     @cached_property
@@ -62,9 +62,9 @@ class Evidence:
 
     @cached_property
     def reigns(self) -> Sequence[Reign]:
-        """By term."""
-        found = [reign for life in self.lives.values() for reign in life.reigns]
-        return sorted(found, key=lambda reign: (reign.term, reign.begin))
+        """All leaderships, sorted by term."""
+        found = [leadership for timeline in self.lives.values() for leadership in timeline.reigns]
+        return sorted(found, key=lambda leadership: (leadership.term, leadership.begin))
 
     @cached_property
     def options(self) -> Mapping[str, Any]:
@@ -75,7 +75,7 @@ class Evidence:
         return {operation.invoked: operation for operation in self.all_operations}
 
     def operations(self, indexes: Iterable[Any]) -> Sequence[Operation]:
-        """Those invoked by these events, in order."""
+        """Returns the operations invoked at these event indexes, in order."""
         found = {index: self._by_index[index] for index in indexes if index in self._by_index}
         return [found[index] for index in sorted(found)]
 
@@ -87,12 +87,12 @@ class Evidence:
         return found
 
     def on_key(self, key: str | None) -> Sequence[Operation]:
-        """In order of invocation."""
+        """Returns the operations on a key in invocation order."""
         return self._by_key.get(key, ())
 
     @cached_property
     def _acknowledged(self) -> tuple[list[int], list[Operation]]:
-        """Event index -> of all commands that were acknowledged by then, the one that is the last in the log."""
+        """The events at which the highest acknowledged log index grew, and the corresponding commands."""
         done = sorted(
             (op for op in self.all_operations if op.outcome is EventType.OK and op.f not in OBSERVING),
             key=lambda op: op.returned,
@@ -109,15 +109,15 @@ class Evidence:
         return events, newest
 
     def newest_before(self, event: int) -> Operation | None:
-        """Of the commands that were acknowledged before an event, the last one in the log."""
+        """Returns the command with the highest log index that was acknowledged before an event."""
         events, newest = self._acknowledged
-        place = bisect_left(events, event)
-        return newest[place - 1] if place else None
+        position = bisect_left(events, event)
+        return newest[position - 1] if position else None
 
     def committed_by(self, time: int) -> Moment | None:
         """The highest index that any node knew to be committed by then, with its node."""
-        known = (life.committed_by(time) for life in self.lives.values())
-        return max((moment for moment in known if moment is not None), key=lambda moment: moment.commit, default=None)
+        known = (timeline.committed_by(time) for timeline in self.lives.values())
+        return max((state for state in known if state is not None), key=lambda state: state.commit, default=None)
 
     @cached_property
     def _at_index(self) -> Mapping[int, Sequence[Operation]]:
@@ -134,22 +134,21 @@ class Evidence:
 
     @cached_property
     def _hashes(self) -> Mapping[int, set[str]]:
-        """Applied index -> what nodes had applied by then."""
+        """The running hashes that nodes reported, by applied index."""
         found: dict[int, set[str]] = {}
-        for life in self.lives.values():
-            for moment in life.moments:
-                if moment.hash is not None:
-                    found.setdefault(moment.applied, set()).add(moment.hash)
+        for timeline in self.lives.values():
+            for state in timeline.moments:
+                if state.hash is not None:
+                    found.setdefault(state.applied, set()).add(state.hash)
         return found
 
     def agreed_on(self, index: int) -> bool:
         """Whether all nodes have applied the same entries, this one among them."""
         one_log = all(len(hashes) == 1 for hashes in self._hashes.values())
-        return one_log and bool(self.lives) and all(life.applied >= index for life in self.lives.values())
+        return one_log and bool(self.lives) and all(timeline.applied >= index for timeline in self.lives.values())
 
     def vouched(self, operation: Operation) -> Reign | None:
-        """The leader without which the operation cannot have been answered: nodes that do not lead ask the one they
-        know. None if several come into question."""
+        """Returns the leadership under which the operation was served, or None if that is ambiguous."""
         node = node_of(operation)
         if node is None or node not in self.lives:
             return None
@@ -158,22 +157,22 @@ class Evidence:
         if len(known) != 1:
             return None
         leader, term = known.pop()
-        led = (reign for reign in self.reigns if (reign.node, reign.term) == (leader, term))
-        return next((reign for reign in led if reign.begin <= end and reign.end >= begin), None)
+        led = (leadership for leadership in self.reigns if (leadership.node, leadership.term) == (leader, term))
+        return next((leadership for leadership in led if leadership.begin <= end and leadership.end >= begin), None)
 
 
 def index_of(operation: Operation) -> int | None:
-    """The log index that its answer names."""
+    """Returns the log index in the operation's response."""
     return None if operation.completion is None else operation.completion.log_index
 
 
 def node_of(operation: Operation) -> str | None:
-    """Who answered."""
+    """Returns the node that served the operation."""
     return (operation.completion and operation.completion.node) or operation.invoke.node
 
 
 def span_of(operation: Operation) -> tuple[int, int]:
-    """From call to answer."""
+    """Returns the invocation and completion times."""
     return operation.invoke.time, (operation.completion or operation.invoke).time
 
 
@@ -185,7 +184,7 @@ def writes(operation: Operation, value: Any) -> bool:
 
 
 def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
-    """Of those that were acknowledged, up to this index."""
+    """Returns the last acknowledged write at or before a log index."""
     known = [op for op in on_key if op.outcome is EventType.OK and op.f in WRITES and op.matched]
     return max(
         (op for op in known if (index_of(op) or index + 1) <= index), key=lambda op: index_of(op) or 0, default=None
@@ -193,5 +192,5 @@ def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
 
 
 def end_of(operations: Iterable[Operation], evidence: Evidence) -> int:
-    """When the last of them was answered; the end of the run if there are none."""
+    """Returns the latest completion time, or the end of the run if there are no operations."""
     return max((span_of(operation)[1] for operation in operations), default=evidence.end_ns)

@@ -1,4 +1,4 @@
-"""The causes of everything that was found in a run."""
+"""Applies the root-cause rules to a run's anomalies and groups the anomalies by cause."""
 
 from __future__ import annotations
 
@@ -43,69 +43,65 @@ RULES: Final[Sequence[Rule]] = (
     compared_too_early,
     answered_for_another,
 )
-"""Each looks at one operation of a contradiction. The first that has an answer is right: none says anything that fits
-only perhaps."""
+"""Each rule examines one operation of an anomaly. All are conclusive, so the first match wins."""
 
 
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()})
-"""After these, states are wrong."""
+"""Violations that corrupt state, and can therefore explain any other anomaly."""
 Told = Mapping[str, Any]
 Found = dict[str, list[tuple[int, Cause]]]
-"""Rule -> places of contradictions that it explains, each with its cause."""
+"""Maps each invariant id to the positions and causes of the anomalies that it explains."""
 
 
 def causes(anomalies: Iterable[Any], evidence: Evidence) -> list[Cause]:
-    """What the simulator saw first, then what explains the most. `anomalies`: as in verdict.json. Those that nothing
-    explains come last, as a cause of their own that says so."""
-    told, found, search = mappings(anomalies), Found(), _Search(evidence)
-    left: Sequence[int] = range(len(told))
-    for look in (by_simulator, search.why, by_checkers):
-        left = _shared(_looked(left, look, told, found), told, found)
-    if left:
-        found[UNKNOWN] = [(place, search.unknown(told[place])) for place in left]
-    seen = {why.rule for anomaly in told if (why := by_simulator(anomaly)) is not None}
+    """Returns the causes of verdict.json's anomalies: the simulator's first, then by frequency, unknown last."""
+    records, found, search = mappings(anomalies), Found(), _Search(evidence)
+    remaining: Sequence[int] = range(len(records))
+    for explain in (by_simulator, search.why, by_checkers):
+        remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)
+    if remaining:
+        found[UNKNOWN] = [(position, search.unknown(records[position])) for position in remaining]
+    seen = {cause.rule for anomaly in records if (cause := by_simulator(anomaly)) is not None}
     ordered = sorted(found, key=lambda rule: (rule not in seen, rule == UNKNOWN, -len(found[rule])))
-    return [_together(found[rule], told) for rule in ordered]
+    return [_merge(found[rule], records) for rule in ordered]
 
 
-def _looked(
-    places: Iterable[int], look: Callable[[Told], Cause | None], told: Sequence[Told], found: Found
+def _explain_each(
+    positions: Iterable[int], explain: Callable[[Told], Cause | None], records: Sequence[Told], found: Found
 ) -> list[int]:
-    """Those that this does not explain."""
-    left = []
-    for place in places:
-        if (why := look(told[place])) is None:
-            left.append(place)
+    """Adds the causes that `explain` finds to `found`, and returns the unexplained positions."""
+    remaining = []
+    for position in positions:
+        if (cause := explain(records[position])) is None:
+            remaining.append(position)
         else:
-            found.setdefault(why.rule, []).append((place, why))
-    return left
+            found.setdefault(cause.rule, []).append((position, cause))
+    return remaining
 
 
-def _shared(left: Sequence[int], told: Sequence[Told], found: Found) -> Sequence[int]:
-    """Where only some contradictions show their cause, others share it: those of the same kind, and if states are wrong
-    all of them. Returns the rest."""
+def _attribute_remaining(remaining: Sequence[int], records: Sequence[Told], found: Found) -> Sequence[int]:
+    """Attributes anomalies to a cause that corrupts state or explains others of their kind. Returns the rest."""
     for rule in sorted(found, key=lambda rule: -len(found[rule])):
-        kinds = {told[place].get("kind") for place, _ in found[rule]}
-        same = {place for place in left if rule in SPREADING or told[place].get("kind") in kinds}
-        found[rule] += [(place, found[rule][0][1]) for place in sorted(same)]
-        left = [place for place in left if place not in same]
-    return left
+        kinds = {records[position].get("kind") for position, _ in found[rule]}
+        same = {position for position in remaining if rule in SPREADING or records[position].get("kind") in kinds}
+        found[rule] += [(position, found[rule][0][1]) for position in sorted(same)]
+        remaining = [position for position in remaining if position not in same]
+    return remaining
 
 
 class _Search:
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        self._everywhere = (Losses(evidence), Elections(evidence))
-        """What went wrong in the nodes, whoever noticed. Everything that clients saw afterwards follows from it, as far
-        as anybody can tell."""
+        self._node_violations = (Losses(evidence), Elections(evidence))
+        """Node-level violations, to which all later client-visible anomalies are attributed."""
 
     def why(self, anomaly: Told) -> Cause | None:
         involved = self._involved(anomaly)
-        for wrong in self._everywhere:
-            if (why := wrong.explain(involved)) is not None:
-                return why
-        answers = (rule(operation, self._evidence) for rule in RULES for operation in reversed(involved))
-        return next((why for why in answers if why is not None), None)
+        for detector in self._node_violations:
+            if (cause := detector.explain(involved)) is not None:
+                return cause
+        candidates = (rule(operation, self._evidence) for rule in RULES for operation in reversed(involved))
+        return next((cause for cause in candidates if cause is not None), None)
 
     def unknown(self, anomaly: Told) -> Cause:
         return unknown(self._involved(anomaly), self._evidence)
@@ -114,17 +110,16 @@ class _Search:
         return self._evidence.operations(listing(anomaly.get("operations")))
 
 
-def _together(found: Sequence[tuple[int, Cause]], anomalies: Sequence[Mapping[str, Any]]) -> Cause:
-    """One cause of several contradictions, told by the clearest."""
+def _merge(found: Sequence[tuple[int, Cause]], anomalies: Sequence[Mapping[str, Any]]) -> Cause:
+    """Merges the causes of several anomalies, keeping the clearest sentence."""
     ordered = sorted(found, key=lambda each: _clearness(each[0], each[1], anomalies[each[0]]))
-    return msgspec.structs.replace(ordered[0][1], anomalies=tuple(place for place, _ in ordered))
+    return msgspec.structs.replace(ordered[0][1], anomalies=tuple(position for position, _ in ordered))
 
 
-def _clearness(place: int, why: Cause, anomaly: Mapping[str, Any]) -> tuple[int, bool, int, int]:
-    """Best is one that has all the operations of which the sentence tells. People understand values more easily than
-    log indexes, and few operations more easily than many."""
+def _clearness(position: int, cause: Cause, anomaly: Mapping[str, Any]) -> tuple[int, bool, int, int]:
+    """Returns a sort key that prefers anomalies with all cited operations, values over indexes, and small size."""
     operations = listing(anomaly.get("operations"))
-    told = {claim.operation for claim in why.claims} - {None}
-    missing = len(told - {*operations}) if told else 1
+    cited = {claim.operation for claim in cause.claims} - {None}
+    missing = len(cited - {*operations}) if cited else 1
     by_index = "index" in f"{anomaly.get('kind')} {anomaly.get('checker')}"
-    return missing, by_index or not operations, len(operations), place
+    return missing, by_index or not operations, len(operations), position

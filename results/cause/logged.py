@@ -1,7 +1,7 @@
-"""What a node wrote into its log at some time: of systems without traces, nothing else tells what went on in them.
+"""Finds warnings and errors that a node logged during an operation, for systems without traces.
 
-Servers write times and levels in their own ways. Lines in which neither is understood say nothing here. Nor does any
-line of a run in which clocks were set, or on hosts whose clocks differ: nobody knows when it was written.
+Lines without a recognized timestamp and level are ignored. So are runs with clock faults or on SSH hosts, whose
+timestamps cannot be aligned with the history.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from raftstorm.results.cause.evidence import Evidence, node_of, span_of
 from raftstorm.results.report.values import plain, shorten, whole
 
 BEFORE_NS: Final = 500_000_000
-"""Of an operation's call: what was written so shortly before may still matter."""
+"""Lines logged up to this long before the invocation are included."""
 MOST_CHARACTERS: Final = 120
 _TIME: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d{1,6})?")
-_TROUBLE: Final = re.compile(
+_WARNING: Final = re.compile(
     r'"level":"(?:warn|error|fatal|panic)"|\[(?:WRN|ERR|FTL)\]|\b(?:WARN(?:ING)?|ERROR|FATAL)\b'
 )
 
 
 def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
-    """The last trouble that the node told of, which answered the operation, before it did."""
+    """Yields the last warning or error that the serving node logged before the operation completed."""
     node, base = node_of(operation), whole(evidence.run.get("wall_base_ns"))
     clocks = any(fault.kind == "clock" and fault.effective for fault in evidence.faults)
     if node is None or base is None or clocks or evidence.options.get("cluster") == "ssh":
@@ -36,27 +36,27 @@ def logged(operation: Operation, evidence: Evidence) -> Iterator[Claim]:
     begin, end = span_of(operation)
     found = None
     for number, line in enumerate(evidence.logs.get(node, "").splitlines(), 1):
-        if _TROUBLE.search(line) and (time := _time(line)) is not None and begin - BEFORE_NS <= time - base <= end:
+        if _WARNING.search(line) and (time := _time(line)) is not None and begin - BEFORE_NS <= time - base <= end:
             found = Claim(text=f". {node} logged then: {_message(line)}", time=time - base, node=node, log_line=number)
     if found is not None:
         yield found
 
 
 def _time(line: str) -> int | None:
-    """Nanoseconds since 1970, in UTC, as servers in containers have it."""
-    told = _TIME.search(line)
+    """Parses a line's timestamp as UTC and returns nanoseconds since the epoch."""
+    parsed = _TIME.search(line)
     try:
-        text = "" if told is None else told[0].replace("/", "-").replace(",", ".")
+        text = "" if parsed is None else parsed[0].replace("/", "-").replace(",", ".")
         return round(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp() * 1e6) * 1000
     except ValueError:
         return None
 
 
 def _message(line: str) -> str:
-    """Without what stands before it."""
+    """Returns a line's message without its timestamp and level."""
     try:
-        told = msgspec.json.decode(line, type=dict[str, object]).get("msg")
+        parsed = msgspec.json.decode(line, type=dict[str, object]).get("msg")
     except msgspec.MsgspecError:
-        told = None
-    rest = line[max(found.end() for found in (_TIME.search(line), _TROUBLE.search(line)) if found) :]
-    return shorten(plain(told or rest.strip(" :]\t"), 1000), MOST_CHARACTERS)
+        parsed = None
+    rest = line[max(found.end() for found in (_TIME.search(line), _WARNING.search(line)) if found) :]
+    return shorten(plain(parsed or rest.strip(" :]\t"), 1000), MOST_CHARACTERS)

@@ -1,8 +1,6 @@
-"""What a node was at any time of the run: from its trace (docs/reference/trace-format.md), or from what the monitor
-heard from it (status.jsonl) where a system writes none.
+"""Reconstructs each node's Raft state over time, from its trace or else from polled statuses.
 
-Nobody who has lost the leadership of a term gets it back. So if a node said before and after some moment that it led a
-term, it did at that moment too, however seldom it was asked.
+A node never regains the leadership of a term. If it led a term at two samples, it also led in between.
 """
 
 from __future__ import annotations
@@ -20,97 +18,94 @@ LEADER: Final = "leader"
 
 
 class Moment(NamedTuple):
-    """A line of a trace, or an answer to the monitor."""
+    """A node's state in one trace record or status poll."""
 
     time: int
     """Nanoseconds since the run began."""
     line: int | None
-    """Of the trace, from 1."""
+    """The line number in the trace, starting at 1."""
     node: str
     event: str
     pid: Any
     term: int
     role: str
     leader: str | None
-    """As far as the node knew; the node itself if it led."""
+    """The leader that the node knew of, possibly itself."""
     vote: str | None
     commit: int
     applied: int
     last_index: int
     last_term: int | None = None
     durable: int | None = None
-    """The log was on the disk up to there, as far as the node knew. Version 0.1.0 told neither this nor the last
-    entry's term."""
+    """The last index that the node considered durable. The oldest traces lack this and `last_term`."""
     voters: frozenset[str] | None = None
-    """None while they change, and where the trace does not tell."""
+    """The voters, or None during a membership change or if they were not recorded."""
     hash: str | None = None
-    """Of all entries up to `applied`."""
+    """The running hash of all entries up to `applied`."""
     unconfirmed: int | None = None
     """How many linearizable reads this process has answered without any confirmation."""
 
 
 class Reign(NamedTuple):
-    """A node took itself for the leader of a term."""
+    """A period during which a node considered itself leader of a term."""
 
     node: str
     term: int
     begin: int
     end: int
-    """When it no longer did, or its last sign of life as such."""
+    """The time when it stepped down or was last seen leading."""
     elected: Moment
 
 
 @dataclass(frozen=True)
 class Life:
-    """Of one node, over all its processes."""
+    """The recorded states of one node across restarts, in time order and never empty."""
 
     node: str
     moments: Sequence[Moment]
-    """In order, at least one."""
 
     @cached_property
     def _times(self) -> list[int]:
-        return [moment.time for moment in self.moments]
+        return [state.time for state in self.moments]
 
     def at(self, time: int) -> Moment | None:
-        """The last that it wrote by then."""
-        place = bisect_right(self._times, time)
-        return self.moments[place - 1] if place else None
+        """Returns the last state recorded at or before a time."""
+        position = bisect_right(self._times, time)
+        return self.moments[position - 1] if position else None
 
     def after(self, time: int) -> Moment | None:
-        """The first that it wrote later, if that was the same process."""
-        place = bisect_right(self._times, time)
-        same = 0 < place < len(self.moments) and self.moments[place].pid == self.moments[place - 1].pid
-        return self.moments[place] if same else None
+        """Returns the next state after a time, unless the node restarted in between."""
+        position = bisect_right(self._times, time)
+        same = 0 < position < len(self.moments) and self.moments[position].pid == self.moments[position - 1].pid
+        return self.moments[position] if same else None
 
     @cached_property
     def _most_committed(self) -> Sequence[Moment]:
         return [*accumulate(self.moments, _more_committed)]
 
     def committed_by(self, time: int) -> Moment | None:
-        """When it first knew the highest index that it knew to be committed by then."""
-        place = bisect_right(self._times, time)
-        return self._most_committed[place - 1] if place else None
+        """Returns the first state with the highest commit index reached by a time."""
+        position = bisect_right(self._times, time)
+        return self._most_committed[position - 1] if position else None
 
     def within(self, begin: int, end: int) -> Sequence[Moment]:
-        """What held when the time began, and all that was written in it. Of a node that was only asked now and then,
-        also its next answer: what changed in between shows there."""
+        """Returns the states that cover a period. For a polled node, that includes the next poll."""
         first = max(0, bisect_right(self._times, begin) - 1)
         return self.moments[first : bisect_right(self._times, end) + (not self.is_traced)]
 
     @property
     def is_traced(self) -> bool:
-        """Whether each change was written down when it happened."""
+        """True if every change was recorded, rather than sampled."""
         return self.moments[0].line is not None
 
     @cached_property
     def applied(self) -> int:
-        """The most that it ever had applied."""
-        return max(moment.applied for moment in self.moments)
+        """The highest index that the node ever applied."""
+        return max(state.applied for state in self.moments)
 
     @cached_property
     def reigns(self) -> Sequence[Reign]:
-        return [*_reigns(self.moments, self.is_traced)]
+        return [*_leaderships(self.moments, self.is_traced)]
 
 
 def _more_committed(one: Moment, other: Moment) -> Moment:
@@ -122,34 +117,33 @@ SLACK_NS: Final = 300_000_000_000
 
 
 def lives(traces: Mapping[str, Sequence[Mapping[str, Any]]], base: int | None, end: int) -> dict[str, Life]:
-    """`base`: what the nodes' monotonic clock showed when the run began. None if their clock is not the harness's:
-    nothing says then what was at the same time."""
+    """Builds timelines from traces. `base` is the nodes' monotonic time at the start, or None if it is unknown."""
     if base is None:
         return {}
-    found = {node: Life(node, [*_moments(node, trace, base)]) for node, trace in traces.items()}
-    ends = [moment.time for life in found.values() for moment in (*life.moments[:1], *life.moments[-1:])]
+    found = {node: Life(node, [*_parse_trace(node, trace, base)]) for node, trace in traces.items()}
+    ends = [state.time for timeline in found.values() for state in (*timeline.moments[:1], *timeline.moments[-1:])]
     fits = all(-SLACK_NS <= time <= end + SLACK_NS for time in ends)
-    return {node: life for node, life in found.items() if life.moments} if fits else {}
+    return {node: timeline for node, timeline in found.items() if timeline.moments} if fits else {}
 
 
 def heard(statuses: Iterable[Mapping[str, Any]]) -> dict[str, Life]:
-    """From the monitor's polls."""
+    """Builds timelines from the monitor's status polls."""
     found: dict[str, list[Moment]] = {}
     for status in statuses:
         time, node = whole(status.get("time")), status.get("node")
-        if time is not None and isinstance(node, str) and (moment := _moment(node, None, time, status)) is not None:
-            found.setdefault(node, []).append(moment)
-    return {node: Life(node, sorted(moments, key=lambda moment: moment.time)) for node, moments in found.items()}
+        if time is not None and isinstance(node, str) and (state := _parse_state(node, None, time, status)) is not None:
+            found.setdefault(node, []).append(state)
+    return {node: Life(node, sorted(moments, key=lambda state: state.time)) for node, moments in found.items()}
 
 
-def _moments(node: str, trace: Iterable[Mapping[str, Any]], base: int) -> Iterator[Moment]:
+def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int) -> Iterator[Moment]:
     for line, record in enumerate(trace, 1):
         mono = whole(record.get("mono"))
-        if mono is not None and (moment := _moment(node, line, mono - base, record)) is not None:
-            yield moment
+        if mono is not None and (state := _parse_state(node, line, mono - base, record)) is not None:
+            yield state
 
 
-def _moment(node: str, line: int | None, time: int, record: Mapping[str, Any]) -> Moment | None:
+def _parse_state(node: str, line: int | None, time: int, record: Mapping[str, Any]) -> Moment | None:
     term, role = whole(record.get("term")), record.get("role")
     if term is None or not isinstance(role, str):
         return None
@@ -180,19 +174,19 @@ def _name(value: Any) -> str | None:
     return value if isinstance(value, str) else None
 
 
-def _reigns(moments: Sequence[Moment], is_traced: bool) -> Iterator[Reign]:
+def _leaderships(moments: Sequence[Moment], is_traced: bool) -> Iterator[Reign]:
     first: Moment | None = None
     last: Moment | None = None
-    for moment in moments:
+    for state in moments:
         if first is not None and last is not None:
-            restarted = moment.pid != first.pid or moment.event == "start"
-            if restarted or moment.role != LEADER or moment.term != first.term:
+            restarted = state.pid != first.pid or state.event == "start"
+            if restarted or state.role != LEADER or state.term != first.term:
                 yield Reign(
-                    first.node, first.term, first.time, moment.time if is_traced and not restarted else last.time, first
+                    first.node, first.term, first.time, state.time if is_traced and not restarted else last.time, first
                 )
                 first = None
-        if first is None and moment.role == LEADER:
-            first = moment
-        last = moment
+        if first is None and state.role == LEADER:
+            first = state
+        last = state
     if first is not None and last is not None:
         yield Reign(first.node, first.term, first.time, last.time, first)

@@ -15,15 +15,19 @@ from raftstorm.results.report.values import listing, mappings
 
 
 def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any]:
-    """The object of verdict.json, which begins with the verdict and its cause. A run that is not invalid has none."""
+    """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`."""
     found = looked_for(verdict, evidence)
-    told = [msgspec.to_builtins(each) for each in found]
-    first = {"verdict": verdict.get("verdict"), "cause": told[0] if told else None, "other_causes": told[1:]}
+    serialized = [msgspec.to_builtins(each) for each in found]
+    first = {
+        "verdict": verdict.get("verdict"),
+        "cause": serialized[0] if serialized else None,
+        "other_causes": serialized[1:],
+    }
     return first | {name: value for name, value in verdict.items() if name not in first}
 
 
 def looked_for(verdict: Mapping[str, Any], evidence: Evidence) -> list[Cause]:
-    """Whatever goes wrong while they are looked for: the verdict does not depend on them."""
+    """Returns the causes of an invalid verdict. An error in the analysis becomes an unknown cause."""
     if verdict.get("verdict") != Verdict.INVALID:
         return []
     anomalies = mappings(verdict.get("anomalies"))
@@ -35,11 +39,11 @@ def looked_for(verdict: Mapping[str, Any], evidence: Evidence) -> list[Cause]:
 
 
 def stored(verdict: Mapping[str, Any]) -> Sequence[Cause] | None:
-    """None where the version that wrote it looked for none, and where they cannot be read."""
+    """Returns the causes in a stored verdict, or None if they are absent or unreadable."""
     if "cause" not in verdict:
         return None
-    told = [verdict["cause"], *listing(verdict.get("other_causes"))]
+    serialized = [verdict["cause"], *listing(verdict.get("other_causes"))]
     try:
-        return msgspec.convert([each for each in told if each is not None], list[Cause])
+        return msgspec.convert([each for each in serialized if each is not None], list[Cause])
     except msgspec.ValidationError:
         return None

@@ -1,4 +1,4 @@
-"""What is said where no rule explains a contradiction: that it is not known, and what was broken then."""
+"""Describes an anomaly that no rule explains, listing the faults that were active at the time."""
 
 from __future__ import annotations
 
@@ -23,11 +23,13 @@ def unknown(operations: Sequence[Operation], evidence: Evidence) -> Cause:
     if not operations:
         return cause(UNKNOWN, claims)
     last = max(operations, key=lambda operation: operation.invoked)
-    return cause(UNKNOWN, [*claims, *_then(last, evidence), *(() if evidence.traces else logged(last, evidence))])
+    return cause(
+        UNKNOWN, [*claims, *_fault_claims(last, evidence), *(() if evidence.traces else logged(last, evidence))]
+    )
 
 
-def _then(last: Operation, evidence: Evidence) -> Iterator[Claim]:
-    """While the last of the operations was under way."""
+def _fault_claims(last: Operation, evidence: Evidence) -> Iterator[Claim]:
+    """Yields claims about the faults that were active during the operation."""
     begin, end = span_of(last)
     node = node_of(last)
     cut = None if node is None else cut_off(node, end, evidence.faults, evidence.nodes)
@@ -36,10 +38,10 @@ def _then(last: Operation, evidence: Evidence) -> Iterator[Claim]:
         yield Claim(text=text, time=cut.since, until=end, fault=cut.fault or None, operation=last.invoked)
         return
     begun = [fault for fault in evidence.faults if fault.effective and fault.from_ns <= end]
-    then = [fault for fault in begun if fault.end is None or fault.end.time >= begin]
-    if then:
-        yield Claim(text=". In force then: ")
-    for number, fault in enumerate(then[:MOST_FAULTS]):
+    active = [fault for fault in begun if fault.end is None or fault.end.time >= begin]
+    if active:
+        yield Claim(text=". Active faults: ")
+    for number, fault in enumerate(active[:MOST_FAULTS]):
         yield Claim(text=f"{', ' if number else ''}{fault.name}", time=fault.from_ns, fault=fault.id)
-    if not then:
-        yield Claim(text=". No fault was in force then", time=begin, until=end, operation=last.invoked)
+    if not active:
+        yield Claim(text=". No fault was active", time=begin, until=end, operation=last.invoked)

@@ -1,4 +1,4 @@
-"""Parts of the sentences."""
+"""Formats times, operations and lists for the sentence of a cause."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ from raftstorm.results.report.values import plain, show
 
 
 def after_text(nanoseconds: int) -> str:
-    """ "60 ms", "1.2 s" """
+    """Formats a duration as "60 ms" or "1.2 s"."""
     if nanoseconds < 1_000_000_000:
         return f"{max(1, round(nanoseconds / 1e6))} ms"
     return f"{nanoseconds / 1e9:.1f} s"
 
 
 def at_text(nanoseconds: int, decimals: int = 1) -> str:
-    """ "58.1 s": mostly no more than people can see on a time axis."""
+    """Formats a time in the run as "58.1 s"."""
     return f"{nanoseconds / 1e9:.{decimals}f} s"
 
 
 def described(operation: Operation) -> str:
-    """ "write 51 of r8", "compare-and-set 3→4 of r8": as it was asked for."""
-    asked = operation.invoke.value
-    if operation.f == "cas" and isinstance(asked, list) and len(asked) == 2:
-        what = f"compare-and-set {show(asked[0], 40)}→{show(asked[1], 40)}"
+    """Returns a label such as "write 51 of r8" or "compare-and-set 3→4 of r8"."""
+    value = operation.invoke.value
+    if operation.f == "cas" and isinstance(value, list) and len(value) == 2:
+        what = f"compare-and-set {show(value[0], 40)}→{show(value[1], 40)}"
     else:
-        what = plain(operation.f, 20) + ("" if asked is None else f" {show(asked, 40)}")
+        what = plain(operation.f, 20) + ("" if value is None else f" {show(value, 40)}")
     return f"{what}{'' if operation.key is None else f' of {plain(operation.key, 40)}'}"
 
 
 def listed(names: Sequence[str]) -> str:
-    """ "n1, n2 and n3" """
+    """Joins names as "n1, n2 and n3"."""
     return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
@@ -49,12 +49,12 @@ def of_operation(text: str, operation: Operation) -> Claim:
     return Claim(text=text, time=begin, until=end, operation=operation.invoked, key=operation.key)
 
 
-def of_trace(text: str, moment: Moment) -> Claim:
-    return Claim(text=text, time=moment.time, node=moment.node, trace_line=moment.line)
+def of_trace(text: str, state: Moment) -> Claim:
+    return Claim(text=text, time=state.time, node=state.node, trace_line=state.line)
 
 
 def cut_off_then(node: str, time: int, evidence: Evidence) -> list[Claim]:
-    """ ", cut off since 58.1 s," if it was."""
+    """Returns a claim such as ", cut off since 58.1 s," if the node was isolated."""
     cut = cut_off(node, time, evidence.faults, evidence.nodes)
     if cut is None:
         return []

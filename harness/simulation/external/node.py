@@ -145,6 +145,8 @@ class ExternalNode:
         if not self.started:
             return []
         if type(message) is protocol.Message:
+            if message.kind == "read_index" and self._is_removed_leader():
+                return []
             self._call("message", data=message.data, **{"from": self._session.ids[sender]})
             change = self._change
             if change and message.kind == "append_response" and not message.reject and message.index >= change.index:
@@ -203,7 +205,7 @@ class ExternalNode:
         return self._session.process.reject("neither appended nor refused a proposal")
 
     def read(self, context: int) -> None:
-        if "read_index" in self._features:
+        if "read_index" in self._features and not self._is_removed_leader():
             number = next(self._session.read_contexts)
             self._observations.on_read(self.raft, number)
             if not self._call("read", context=number).refused:
@@ -259,14 +261,15 @@ class ExternalNode:
             wire_target = self._session.wire_configuration(target)
             self._call("change_membership", changes=changes, joint=step.joint, target=wire_target)
 
-    def _restart_if_removed(self) -> list[Effect]:
-        """Some libraries let a removed leader stay in office, and expect the application to stop it."""
+    def _is_removed_leader(self) -> bool:
+        """Some libraries let a removed leader stay in office, and expect the application to stop using it."""
         raft = self.raft
-        if (
-            raft.role != LEADER
-            or raft.applied_configuration.has_voter(raft.id)
-            or raft.configuration.has_voter(raft.id)
-        ):
+        return raft.role == LEADER and not (
+            raft.applied_configuration.has_voter(raft.id) or raft.configuration.has_voter(raft.id)
+        )
+
+    def _restart_if_removed(self) -> list[Effect]:
+        if not self._is_removed_leader():
             self._removed_ticks = 0
         elif self._syncing is None:
             self._removed_ticks += 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import os
+import platform
 import re
 import select
 import shlex
@@ -48,7 +49,7 @@ class AdapterCrashed(Exception):
     def __init__(self, status: str, stderr: str) -> None:
         panic = _PANIC.search(stderr)
         lines = stderr[panic.start() :].splitlines()[:2] if panic else stderr.strip().splitlines()[-3:]
-        quote = _excerpt(" ".join(" ".join(lines).split()))
+        quote = excerpt(" ".join(" ".join(lines).split()))
         super().__init__(f'{status}, stderr "{quote}"' if quote else f"{status}, nothing on stderr")
         self.stderr = stderr
 
@@ -60,6 +61,8 @@ class AdapterProcess:
     """
 
     def __init__(self, command: str, transcript: list[tuple[bytes, bytes]] | None = None) -> None:
+        if platform.system() != "Linux":
+            raise AdapterError("--node-command requires Linux.")
         self.command = command
         self.transcript = transcript
         self._timeout_s = _timeout_s()
@@ -86,9 +89,9 @@ class AdapterProcess:
         try:
             response = _decode(raw)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            self.reject(f"sent a malformed response ({_excerpt(str(error))})")
+            self.reject(f"sent a malformed response ({excerpt(str(error))})")
         if response.error:
-            self.reject(f"reported an error ({_excerpt(response.error)})")
+            self.reject(f"reported an error ({excerpt(response.error)})")
         return response
 
     def reject(self, problem: str) -> NoReturn:
@@ -97,7 +100,7 @@ class AdapterProcess:
         lines = [f"The adapter {self.command} {problem}."]
         for label, data in (("request: ", self._request), ("response:", self._response), ("stderr:  ", stderr)):
             if data:
-                lines.append(f"  {label} {_excerpt(data.decode(errors='replace').strip())}")
+                lines.append(f"  {label} {excerpt(data.decode(errors='replace').strip())}")
         self._failure = AdapterError("\n".join(lines))
         raise self._failure
 
@@ -143,7 +146,7 @@ class AdapterProcess:
         except AdapterCrashed:
             self.reject("exited before the handshake")
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-            self.reject(f"sent a malformed handshake ({_excerpt(str(error))})")
+            self.reject(f"sent a malformed handshake ({excerpt(str(error))})")
         dependent = hello.features & {"membership_on_append", "joint_consensus", "learners"}
         if dependent and "membership" not in hello.features:
             self.reject(f"declares {min(dependent)} without membership")
@@ -250,7 +253,7 @@ def _timeout_s() -> float:
     raise BadInput(f"{TIMEOUT_VARIABLE} must be a positive number of seconds.")
 
 
-def _excerpt(text: str) -> str:
+def excerpt(text: str) -> str:
     """Shortens an adapter's text and escapes its control characters."""
     shown = "".join(c if c.isprintable() else repr(c)[1:-1] for c in text[:EXCERPT_CHARACTERS])
     return f"{shown}..." if len(text) > EXCERPT_CHARACTERS else shown

@@ -1,6 +1,8 @@
-"""What clients are told (docs/reference/client-protocol.md), against the log that was really committed: a command is
-answered by the entry that holds it, once that is committed, and a retry by the first one. A read names the index that
-its node has applied, and never one before the client's own."""
+"""Checks responses to clients against the committed log (docs/reference/client-protocol.md).
+
+A command's response names the committed entry that holds it, or for a retry the first such entry. A read names an index
+that its node has applied and that is not below the client's minimum.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +19,7 @@ _LEASE: Final = "lease"
 
 
 class Answers:
-    """`committed`: all entries, the first one at place 0. `stored`: whether some node has stored this command at an
-    index."""
+    """Checks each successful response. `stored` finds out whether any node stored a matching command at an index."""
 
     def __init__(
         self, note: Report, committed: Sequence[Any], stored: Callable[[int, Callable[[bytes], bool]], bool]
@@ -52,7 +53,7 @@ class Answers:
     def _check_read(self, node: str, applied: int, request: dict[str, Any], index: int) -> None:
         mode = request.get("mode")
         if index > applied and mode != _LEASE:
-            what = f"{node} tells a client that it reads at entry {index}, and has applied the log up to {applied}"
+            what = f"{node} tells a client that it reads at entry {index}, but has only applied the log up to {applied}"
             self._note("reads-tell-their-index", what, node=node, index=index, applied=applied)
         if mode == "sequential" and index < request.get("min_index", 0):
             what = f"{node} answers at entry {index} a client that has already seen entry {request['min_index']}"
@@ -70,24 +71,24 @@ class Answers:
         elif request.get("session") and (first := self._first[entry.data]) < index:
             what = (
                 f"{node} lets request {request['seq']} of session {request['session']} take effect at entry {index}, "
-                f"and it had taken effect at entry {first}"
+                f"but it had already taken effect at entry {first}"
             )
             self._note("retries-take-effect-once", what, node=node, index=index, first=first)
 
     def _report_wrong_entry(self, node: str, request: dict[str, Any], entry: Entry) -> None:
-        operation, at = request["op"], {"node": node, "index": entry.index, "entry_term": entry.term}
+        operation, details = request["op"], {"node": node, "index": entry.index, "entry_term": entry.term}
         if self._stored(entry.index, lambda data: _holds(data, request)):
-            what = f"{node} answers a {operation} with what became of another leader's entry {entry.index}, which has "
-            self._note("answers-are-of-the-own-entry", f"{what}taken the place of the client's", **at)
+            what = f"{node} answers a {operation} with the result of another leader's entry {entry.index}, which has "
+            self._note("answers-are-of-the-own-entry", f"{what}overwritten the client's", **details)
         elif operation == "txn" and (part := _part(entry, request)):
             what = (
                 f"{node} answers a transaction of {len(request['steps'])} steps with entry {entry.index}, which holds "
                 f"{part} of them"
             )
-            self._note("transactions-are-one-entry", what, **at, steps=part)
+            self._note("transactions-are-one-entry", what, **details, steps=part)
         else:
             what = f"{node} answers a {operation} that is not in the log, by its state at entry {entry.index}"
-            self._note("the-log-decides", what, **at)
+            self._note("the-log-decides", what, **details)
 
 
 def _holds(data: bytes, request: dict[str, Any]) -> bool:

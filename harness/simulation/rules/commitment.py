@@ -1,5 +1,7 @@
-"""What a leader commits by counting is of its own term (paper, 5.4.2), and a quorum of voters has told it in that term
-that they hold the entry. It counts itself only once its own disk has it."""
+"""Checks that a leader commits only entries of its own term that a quorum of voters has acknowledged in that term.
+
+The leader counts itself only once the entry is on its own disk (Raft paper, 5.4.2; dissertation, 10.2.1).
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ class Commitment:
     def __init__(self, fail: Report) -> None:
         self._fail = fail
         self._matches: dict[int, dict[str, int]] = {}
-        """term -> follower -> the index up to which its leader was told that it holds the log."""
+        """The highest acknowledged index, by term and follower."""
 
     def on_replace(self, name: str) -> None:
         for held in self._matches.values():
@@ -26,38 +28,38 @@ class Commitment:
         if match > held.get(follower, 0):
             held[follower] = match
 
-    def on_commit(self, seen: Seen, raft: RaftState) -> None:
-        """A leader's commit index has moved."""
+    def on_commit(self, node: Seen, raft: RaftState) -> None:
+        """Checks an advance of the leader's commit index."""
         index, term = raft.commit, raft.term
-        entry_term = seen.log.at(index)
+        entry_term = node.log.at(index)
         if entry_term not in (None, term):
             what = f"{raft.id}, leading term {term}, commits entry {index} of term {entry_term} by counting"
             self._fail("own-term-is-counted", what, node=raft.id, term=term, index=index, entry_term=entry_term)
         holders = {name for name, match in self._matches.get(term, {}).items() if match >= index}
-        if seen.max_durable >= index:
+        if node.max_durable >= index:
             holders.add(raft.id)
-        if not seen.is_quorum(holders):
-            self._report_missing_quorum(seen, raft, holders)
+        if not node.is_quorum(holders):
+            self._report_missing_quorum(node, raft, holders)
 
-    def _report_missing_quorum(self, seen: Seen, raft: RaftState, holders: set[str]) -> None:
+    def _report_missing_quorum(self, node: Seen, raft: RaftState, holders: set[str]) -> None:
         who = sorted(holders)
         details = {"node": raft.id, "term": raft.term, "index": raft.commit, "holders": who}
         what = f"{raft.id}, leading term {raft.term}, commits entry {raft.commit}"
-        if raft.id not in holders and seen.is_quorum({*holders, raft.id}):
+        if raft.id not in holders and node.is_quorum({*holders, raft.id}):
             what += f", held by {' and '.join(who) or 'nobody'}, which its own disk does not have yet"
             self._fail("leaders-count-what-is-durable", what, **details)
-        others = _strangers(seen.configuration, holders)  # who counts now may be others already
+        others = _counted_non_voters(node.configuration, holders)  # the current configuration may be newer
         if others:
-            learners = seen.configuration.learners
-            kinds = [f"{name}, {'a learner' if name in learners else 'no member'}" for name in others]
+            learners = node.configuration.learners
+            kinds = [f"{name}, {'a learner' if name in learners else 'a non-member'}" for name in others]
             voters = " and ".join(name for name in who if name not in others)
             what += f", held by {voters or 'no voter'}, and by {'; '.join(kinds)}"
             self._fail("only-voters-count", what, **details, others=others)
         self._fail("committed-by-a-quorum", f"{what}, held only by {' and '.join(who) or 'nobody'}", **details)
 
 
-def _strangers(configuration: Configuration, holders: set[str]) -> list[str]:
-    """Those without a vote, where it takes them to make a majority."""
+def _counted_non_voters(configuration: Configuration, holders: set[str]) -> list[str]:
+    """Returns the non-voters among the holders, if there is a majority only when they are counted."""
     for voters in filter(None, (configuration.voters, configuration.outgoing)):
         if len(holders & voters) <= len(voters) // 2 < len(holders):
             return sorted(holders - voters)

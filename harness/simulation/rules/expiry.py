@@ -1,6 +1,7 @@
-"""Times to live: what the log ends by itself has lasted for its time (docs/reference/client-protocol.md).
+"""Checks that keys and locks do not expire before their time to live has passed.
 
-Whoever proposes the end has applied the entry that began it, so it counts from a moment after the first node did that.
+The leader that proposes an expiry has applied the entry that set it, so its timer cannot have started before the first
+node applied that entry.
 """
 
 from __future__ import annotations
@@ -12,12 +13,12 @@ from raftstorm.node_image.raft import Entry, EntryKind
 from raftstorm.node_image.replica.command import Operation, decode
 
 BEGIN: Final = frozenset({Operation.WRITE, Operation.ACQUIRE})
-"""What may have a time to live, as its second argument (ms)."""
+"""The operations whose second argument is a time to live in milliseconds."""
 NS_IN_MS: Final = 1_000_000
 
 
 class Expiry:
-    """`fastest`: how many seconds the fastest clock counts in a true one."""
+    """Checks committed expiries, allowing for the rate of the `fastest` clock."""
 
     def __init__(self, note: Report, fastest: float) -> None:
         self._note = note
@@ -26,12 +27,12 @@ class Expiry:
         """Index -> when its entry was first applied (ns), and its time to live (ms)."""
 
     def on_commit(self, entry: Entry, now: int) -> None:
-        """The first node applies the entry now."""
+        """Called when the first node applies the entry."""
         if entry.kind is not EntryKind.COMMAND:
             return
         try:
             command = decode(entry.data)
-        except (ValueError, TypeError):  # somebody's own node may encode them in its own way
+        except (ValueError, TypeError):  # a modified node may use another encoding
             return
         if command.operation in BEGIN and command.second is not None:
             self._begun[entry.index] = (now, command.second)
@@ -40,7 +41,7 @@ class Expiry:
             lasted_ms = (now - began) / NS_IN_MS
             if lasted_ms * self._fastest < ttl_ms:
                 what = (
-                    f"entry {entry.index} ends {command.key} {lasted_ms:.0f} ms after entry {command.value} had begun "
-                    f"its time of {ttl_ms} ms"
+                    f"entry {entry.index} expires {command.key} {lasted_ms:.0f} ms after entry {command.value} set "
+                    f"a time to live of {ttl_ms} ms"
                 )
                 self._note("times-to-live-last", what, index=entry.index, began=command.value, ttl_ms=ttl_ms)

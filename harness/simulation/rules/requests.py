@@ -1,12 +1,8 @@
-"""Requests of other nodes get an answer (paper, figure 2: every RPC has results).
+"""Checks the bundled node's convention of responding to stale leaders and to candidates in the same step.
 
-- Whoever refuses a leader because that one's term is over tells it the newer term. Otherwise the leader goes on, and
-  the two exclude each other for as long as it leads.
-- Whoever is asked for its vote answers, whether it takes itself for a voter or not: the candidate's configuration
-  counts (dissertation, 4.1). It may ignore candidates only while it may hear a leader: if it leads itself, or for an
-  election timeout after a leader's last message, or after its start (4.2.3, 6.4.1).
-
-An answer is ready at the same step, though it may have to wait for the disk.
+A stale leader must learn the newer term, or the two nodes ignore each other for as long as it leads. A vote request
+needs a response even from a node that believes it is not a voter (dissertation, 4.1), unless that node leads, or has
+started or heard a leader within the last election timeout (4.2.3, 6.4.1).
 """
 
 from __future__ import annotations
@@ -32,12 +28,11 @@ class Requests:
     def __init__(self, note: Report) -> None:
         self._note = note
         self._heard: dict[str, tuple[RaftState, float]] = {}
-        """Each node's process, and when it last heard a leader, or anybody for the first time: by its own clock."""
+        """Each node's process, and the monotonic time when it last heard a leader or first heard a candidate."""
         self._open: tuple[RaftState, str, MessageSummary] | None = None
-        """The node that acts just now, and whom it owes an answer to what."""
+        """The recipient, sender and message of the request that needs a response in this step."""
 
     def on_receive(self, node: Node, sender: str, message: MessageSummary, clocks: Clocks) -> None:
-        """Before the node deals with the message."""
         raft, kind = node.raft, message.kind
         if kind in _FROM_A_LEADER:
             if message.term < raft.term:
@@ -60,17 +55,20 @@ class Requests:
                 self._open = None
 
     def on_step(self, node: Node) -> None:
-        """The node has dealt with the message."""
+        """Reports the current request if it got no response."""
         if self._open is None:
             return
         (raft, sender, message), self._open = self._open, None
-        if raft is not node.raft:  # that one has failed meanwhile
+        if raft is not node.raft:  # the recipient crashed while handling it
             return
         name, term = raft.id, raft.term
         details = {"node": name, "other": sender, "term": term}
         if message.kind in _FROM_A_LEADER:
             old = message.term
-            what = f"{name}, in term {term}, ignores {sender}, which leads term {old}, and does not tell it"
+            what = (
+                f"{name}, in term {term}, ignores {sender}, which leads term {old}, instead of sending it "
+                f"the newer term"
+            )
             self._note("newer-terms-are-told", what, **details, other_term=old)
         else:
             what = f"{name} ignores {sender}, which asks for its vote, though it hears no leader"

@@ -1,10 +1,7 @@
-"""The state that the log makes, against the snapshots of all nodes: a state machine that is given the committed
-entries, one after another, and nothing else. It has no clock, is never restored and never leads; so whatever a node's
-snapshot has differently came from something else than the log.
+"""Compares every snapshot with a reference state machine that is given only the committed entries.
 
-It runs only as far as somebody has made a snapshot, and keeps the last few of its own: nodes make theirs at about the
-same indexes. Now and then a node that is behind makes one at another, and the way there is gone again from the last one
-before it.
+The reference has no clock and never leads, so any difference comes from something other than the log. It advances
+lazily and caches its recent snapshots. For a lagging node it replays from the nearest earlier one.
 """
 
 from __future__ import annotations
@@ -24,35 +21,32 @@ KEPT: Final = 32
 
 
 class States:
-    """`committed`: all entries, the first one at place 0."""
-
     def __init__(self, fail: Report, committed: Sequence[Any]) -> None:
         self._fail = fail
         self._committed = committed
         self._machine: StateMachine | None = None
-        """As far as any snapshot."""
+        """The reference, advanced to the highest snapshot index so far."""
         self._session_ttl_entries = 0
         self._known: dict[int, bytes] = {}
-        """By index: the right snapshots."""
+        """The expected snapshot data, by index."""
         self._refused: dict[str, int] = {}
-        """Keys that a refused transaction may have changed before it was refused, and the last entry with such a
-        one."""
+        """Maps each key that an aborted transaction may have touched to that transaction's index."""
 
     def on_snapshot(self, node: str, snapshot: Snapshot, session_ttl_entries: int) -> None:
         self._session_ttl_entries = session_ttl_entries
         index = snapshot.index
         if index > len(self._committed):
             return
-        right = self._known.get(index)
-        if right is None:
-            right = self._known[index] = self._advance(self._before(index), index)
+        expected = self._known.get(index)
+        if expected is None:
+            expected = self._known[index] = self._advance(self._before(index), index)
             if len(self._known) > KEPT:
                 del self._known[next(iter(self._known))]
-        if right != snapshot.data:
-            self._differs(node, index, msgpack.unpackb(snapshot.data), msgpack.unpackb(right))
+        if expected != snapshot.data:
+            self._report_difference(node, index, msgpack.unpackb(snapshot.data), msgpack.unpackb(expected))
 
     def _before(self, index: int) -> StateMachine:
-        """One that has applied less than that."""
+        """Returns a reference state machine that has not applied `index` yet."""
         if self._machine is None:
             self._machine = StateMachine(self._session_ttl_entries)
         if self._machine.applied < index:
@@ -72,43 +66,43 @@ class States:
                     self._refused |= dict.fromkeys(_keys_before_conditions(command.value), committed.entry.index)
         return machine.snapshot()
 
-    def _differs(self, node: str, index: int, found: Any, right: Any) -> None:
-        """Both: format, index, hash, state (values, objects, times to live), sessions."""
-        at = {"node": node, "index": index}
+    def _report_difference(self, node: str, index: int, found: Any, expected: Any) -> None:
+        """Classifies the difference between two decoded snapshots: [format, index, hash, state, sessions]."""
+        details = {"node": node, "index": index}
         what = f"{node}'s snapshot of entry {index}"
         *_, state, sessions = found
-        *_, right_state, right_sessions = right
-        lost = [name for name, *_ in right_sessions if name not in {name for name, *_ in sessions}]
-        if state != right_state and state == self._state_behind(index):
-            self._fail("snapshots-hold-the-state", f"{what} has what entry {index + 1} has changed", **at)
+        *_, expected_state, expected_sessions = expected
+        lost = [name for name, *_ in expected_sessions if name not in {name for name, *_ in sessions}]
+        if state != expected_state and state == self._next_state(index):
+            self._fail("snapshots-hold-the-state", f"{what} includes the changes of entry {index + 1}", **details)
         if lost:
-            what += f" lacks {len(lost)} of {len(right_sessions)} sessions, as that of {lost[0]}"
-            self._fail("sessions-are-state", what, **at, sessions=lost)
-        ended = [key for key in right_state[2] if key not in state[2]]
+            what += f" lacks {len(lost)} of {len(expected_sessions)} sessions, including {lost[0]}"
+            self._fail("sessions-are-state", what, **details, sessions=lost)
+        ended = [key for key in expected_state[2] if key not in state[2]]
         if ended:
-            what += f" lacks what was to end at {ended[0]}, which no entry has ended"
-            self._fail("the-log-decides", what, **at, keys=ended)
-        keys = [key for now, then in zip(state, right_state, strict=True) for key in _different(now, then)]
+            what += f" lacks the time to live of {ended[0]}, which no entry has expired"
+            self._fail("the-log-decides", what, **details, keys=ended)
+        keys = [key for now, then in zip(state, expected_state, strict=True) for key in _different(now, then)]
         if not keys:
-            others = _different(*({name: known for name, *known in told} for told in (sessions, right_sessions)))
-            what += f" knows something else of the session {others[0]}" if others else " has the same in another order"
-            self._fail("the-log-decides", what, **at, sessions=others)
+            others = _different(*({name: known for name, *known in rows} for rows in (sessions, expected_sessions)))
+            what += f" differs in session {others[0]}" if others else " has its content in a different order"
+            self._fail("the-log-decides", what, **details, sessions=others)
         if self._refused.keys() >= set(keys):
             refused = self._refused[keys[0]]
-            what += f" has something else for {keys[0]}, which the transaction of entry {refused} names, and that was "
-            self._fail("refused-changes-nothing", f"{what}refused", **at, keys=keys, refused=refused)
-        self._fail("the-log-decides", f"{what} has something else for {', '.join(keys[:3])}", **at, keys=keys)
+            what += f" has a wrong value for {keys[0]}, which the transaction of entry {refused} used before it was "
+            self._fail("refused-changes-nothing", f"{what}aborted", **details, keys=keys, refused=refused)
+        self._fail("the-log-decides", f"{what} has a wrong value for {', '.join(keys[:3])}", **details, keys=keys)
 
-    def _state_behind(self, index: int) -> Any:
-        """After the entry behind `index`."""
+    def _next_state(self, index: int) -> Any:
+        """Returns the expected state one entry after `index`."""
         if index >= len(self._committed):
             return None
         return msgpack.unpackb(self._advance(self._before(index + 1), index + 1))[3]
 
 
 def _keys_before_conditions(steps: Sequence[Any]) -> list[str]:
-    """Of a transaction that was refused: what comes behind its last condition was never done."""
-    last = max((place for place, step in enumerate(steps) if is_condition(step)), default=len(steps))
+    """Returns the keys before an aborted transaction's last condition. Later steps never ran."""
+    last = max((position for position, step in enumerate(steps) if is_condition(step)), default=len(steps))
     return [key for _, key, _ in steps[:last]]
 
 

@@ -1,4 +1,4 @@
-"""The terms of a log's entries. They never decrease along the log, so a few runs of equal terms say it all."""
+"""A run-length encoding of the terms in a log, which never decrease from one entry to the next."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstorm.harness.simulation.interface import (
 
 
 class Terms:
-    """Of the entries from `first` to `last`; what was before `first` is not known."""
+    """The terms of the entries from `first` to `last`."""
 
     __slots__ = ("_starts", "_terms", "first", "last")
 
@@ -26,7 +26,7 @@ class Terms:
 
     @classmethod
     def of(cls, raft: RaftState) -> Self:
-        """Of a log that was just recovered."""
+        """Reads the terms of a node's log."""
         first, last = max(raft.first_index - 1, 0), raft.last_index
         starts: list[int] = []
         terms: list[int] = []
@@ -35,20 +35,20 @@ class Terms:
             term = raft.term_at(index) or 0
             starts.append(index)
             terms.append(term)
-            behind = range(index, last + 1)
-            index += bisect_right(behind, term, key=lambda at: raft.term_at(at) or 0)
+            remaining = range(index, last + 1)
+            index += bisect_right(remaining, term, key=lambda at: raft.term_at(at) or 0)
         return cls(first, last, starts, terms)
 
     @classmethod
     def after_snapshot(cls, index: int, term: int) -> Self:
-        """Of a log that a snapshot has replaced."""
+        """Returns the terms of a log that holds only a snapshot."""
         return cls(index, index, [index], [term])
 
     def copy(self) -> Terms:
         return Terms(self.first, self.last, [*self._starts], [*self._terms])
 
     def at(self, index: int) -> int | None:
-        """None if it is not there, or not known."""
+        """Returns an entry's term, or None outside the known range."""
         if not self.first <= index <= self.last:
             return None
         return self._terms[bisect_right(self._starts, index) - 1]
@@ -58,11 +58,11 @@ class Terms:
         return self._terms[-1] if self._terms else 0
 
     def start_of(self, term: int) -> int:
-        """The first entry of this term; behind the last one if there is none."""
+        """Returns the index of the term's first entry, or `last + 1` if it has none."""
         return self._starts[self._terms.index(term)] if term in self._terms else self.last + 1
 
     def store(self, entries: Sequence[Entry]) -> None:
-        """They take the place of everything from the first one's index on."""
+        """Overwrites the log from the first entry's index on."""
         starts, terms = self._starts, self._terms
         first = entries[0].index
         if first <= self.last:

@@ -21,4 +21,4 @@ def test_the_wall_clock_is_set_forward(bug: str | None) -> None:
     state = lead(cluster).node.replica._machine.read("l")  # type: ignore[union-attr]
     assert state is None
     assert len(found) == (bug is not None)
-    assert all(" ends l 5" in text for text in found)
+    assert all(" expires l 5" in text for text in found)

@@ -36,7 +36,7 @@ async def write(cluster: SimulatedCluster, keys: int) -> None:
 def after_a_snapshot(bug: str | None) -> Result:
     """A follower that has missed a lot is given one. As with real nodes, nobody compares its state with that."""
     cluster = started(bug=bug, snapshot_every_entries=20, trailing_entries=5)
-    cluster.safety._replaces_its_state = lambda node, snapshot: None  # type: ignore[method-assign]
+    cluster.safety._check_installed_state = lambda node, snapshot: None  # type: ignore[method-assign]
     behind = follower(cluster)
     run(cluster, write(cluster, 0))
     until(cluster, lambda: behind.node is not None and behind.node.replica.applied == len(cluster.safety.committed))

@@ -429,7 +429,7 @@ def test_only_voters_count(scene: Scene, learners: frozenset[str]) -> None:
     leader.commit = 1
     scene.ready(leader)
     assert scene.broken == ["only-voters-count"]
-    assert ("n4, a learner" if learners else "n4, no member") in scene.texts[0]
+    assert ("n4, a learner" if learners else "n4, a non-member") in scene.texts[0]
 
 
 def test_what_is_committed_before_the_membership_changes_is_counted_by_the_old_one(scene: Scene) -> None:

@@ -177,7 +177,7 @@ def test_a_leader_that_appends_and_one_that_was_a_follower_meanwhile(checked: Ch
 def test_logs_that_agree_on_an_entry_and_differ(checked: Checked, log: list[int], other: Entry) -> None:
     checked.sees(Log("n1", 1, 2), ready(entry(1, 1), entry(2, 2)))
     checked.sees(Log("n2", 1, 2), ready(entry(1, 1), entry(2, 2)))
-    checked.violated(Log("n2", *log), ready(other), "n2 stores another entry 2 of term 2 than others have")
+    checked.violated(Log("n2", *log), ready(other), "n2 stores a different entry 2 of term 2 than other nodes")
 
 
 def test_what_comes_before_an_entry_is_learnt_later(checked: Checked) -> None:
@@ -186,7 +186,7 @@ def test_what_comes_before_an_entry_is_learnt_later(checked: Checked) -> None:
     behind_snapshot.term_at = lambda index: None  # type: ignore[method-assign]
     checked.sees(behind_snapshot, ready(entry(2, 2)))
     checked.sees(Log("n2", 1, 2), ready(entry(2, 2)))
-    checked.violated(Log("n3", 2, 2), ready(entry(2, 2)), "n3 stores another entry 2")
+    checked.violated(Log("n3", 2, 2), ready(entry(2, 2)), "n3 stores a different entry 2")
 
 
 # Leader completeness
@@ -214,7 +214,7 @@ def test_a_leader_of_an_older_term_need_not_have_it(checked: Checked) -> None:
 def test_two_nodes_commit_different_entries(checked: Checked) -> None:
     checked.sees(Log("n1", 1), ready(entry(1, 1), committed=(entry(1, 1),)))
     checked.sees(Log("n2", 1), ready(entry(1, 1), committed=(entry(1, 1),)))
-    checked.violated(Log("n3", 2), ready(committed=(entry(1, 2),)), "n3 commits another entry 1 than others")
+    checked.violated(Log("n3", 2), ready(committed=(entry(1, 2),)), "n3 commits a different entry 1 than other nodes")
 
 
 def test_a_gap(checked: Checked) -> None:
@@ -233,7 +233,7 @@ def test_states_that_differ_though_logs_are_equal(checked: Checked) -> None:
     checked.safety.on_step(applied("n2", 5, "def"))
     with pytest.raises(Violation):
         checked.safety.on_step(applied("n1", 5, "xyz"))
-    checked.seen("n1 applied something else up to entry 5")
+    checked.seen("n1 has applied different entries than other nodes up to entry 5")
 
 
 def test_an_entry_that_was_left_out(checked: Checked) -> None:
@@ -244,7 +244,7 @@ def test_an_entry_that_was_left_out(checked: Checked) -> None:
         checked.safety.on_step(applied(name, index, running_hash(empty, hashed)))
     with pytest.raises(Violation):
         checked.safety.on_step(applied("n2", 4, running_hash(empty, [entries[0], *entries[2:]])))
-    checked.seen("n2 has applied the log up to entry 4, and left out entry 2: ")
+    checked.seen("n2 has applied the log up to entry 4, but skipped entry 2: ")
 
 
 @pytest.mark.parametrize(("index", "term", "was"), [(1, 1, True), (1, 2, False), (2, 1, False)])
@@ -255,7 +255,9 @@ def test_snapshots_are_of_the_committed_log(checked: Checked, index: int, term: 
         checked.sees(Log("n2"), ready(snapshot=snapshot))
         assert checked.safety.installed == 1
         return
-    checked.violated(Log("n2"), ready(snapshot=snapshot), "n2 installs a snapshot of a log that never was")
+    checked.violated(
+        Log("n2"), ready(snapshot=snapshot), "n2 installs a snapshot that does not end with a committed entry"
+    )
 
 
 # In a cluster

@@ -158,7 +158,7 @@ def test_terms_that_change_in_peace(monkeypatch: pytest.MonkeyPatch) -> None:
         lambda machine, effect: machine._world.now() >= begins and isinstance(effect.message, from_leaders),
     )
     (text,) = liveness()
-    assert text.startswith("terms go on changing without any fault: {'n1': ")
+    assert text.startswith("terms keep changing without any fault: {'n1': ")
 
 
 @pytest.mark.parametrize("workload", ["lock", "unique-ids", "leases"])

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.history import History
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.cause import answers, commands, elections, lost, reads
 from raftstorm.results.cause.address import address
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.rules import DEMANDS
 from raftstorm.results.cause.seen import PROPERTIES
 from raftstorm.results.cause.stored import looked_for, stored, with_causes
 from raftstorm.results.summary import summary
@@ -80,9 +80,10 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
         for name, value in vars(module).items()
         if name.isupper() and isinstance(value, str) and "-" in value
     }
-    assert named | {*PROPERTIES.values()} == {*DEMANDS}
-    manual = (manual_page("causes.md")).read_text("utf-8")
-    assert [f"| `{rule}` | {what} |" in manual for rule, what in DEMANDS.items()] == [True] * len(DEMANDS)
+    assert named | {*PROPERTIES.values()} <= {*INVARIANTS}
+    manual = manual_page("invariants").read_text()
+    for rule, (text, source, requires) in INVARIANTS.items():
+        assert f"| `{rule}` | {text} | {source} | {', '.join(sorted(requires))} |" in manual
 
 
 def test_what_the_simulator_saw_comes_first(evidence: Evidence) -> None:

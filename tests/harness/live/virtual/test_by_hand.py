@@ -47,12 +47,12 @@ def test_a_held_message_arrives_when_it_is_delivered(tmp_path: Path) -> None:
 def test_requests_that_make_no_sense_are_refused(tmp_path: Path) -> None:
     with player(tmp_path, nodes=3) as simulation:
         wrong = {
-            "ask": "ask takes a node, and what to ask it: ask n2 write x 5; ask leader read x.",
+            "ask": "ask takes a node and a request: ask n2 write x 5; ask leader read x.",
             "ask n7 read x": "'n7' means nothing here: did you mean 'n3'?",
-            "ask n1 again": "You have sent no command yet that could be sent again.",
-            "ask n1 write r1 5": "r1 belongs to the clients, whose writes are judged: take a key of another name.",
-            "ask n1 write x": "A node does not understand that: the following arguments are required: value.",
-            "ask n1 write --help": "A node does not understand that: usage: raftctl write ",
+            "ask n1 again": "There is no earlier command to send again.",
+            "ask n1 write r1 5": "r1 belongs to a checked workload: use another key.",
+            "ask n1 write x": "Invalid request: the following arguments are required: value.",
+            "ask n1 write --help": "Invalid request: usage: raftctl write ",
         }
         for words, sentence in wrong.items():
             assert simulation.say(words).startswith(sentence)

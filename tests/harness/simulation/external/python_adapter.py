@@ -73,9 +73,7 @@ class Node:
         self.raft = Raft(
             config,
             Random(None if MODE == "unseeded" else start["seed"]),
-            hard_state=HardState(
-                stored["term"], str(stored["vote"]) if stored["vote"] and MODE != "forget-vote" else None
-            ),
+            hard_state=HardState(stored["term"], str(stored["vote"]) if stored["vote"] else None),
             snapshot=start["snapshot"] and read_snapshot(start["snapshot"]),
             entries=[
                 Entry(e["term"], e["index"], EntryKind[e["kind"].upper()], b64decode(e["data"]))
@@ -100,12 +98,6 @@ class Node:
                     sys.exit("thread 'main' panicked at log.rs:7:\nindex out of range")
                 raft.propose([b64decode(request["data"])], self.now)
             case "read":
-                if MODE == "local-reads":
-                    return {
-                        "outputs": [
-                            {"state": self.state(), "reads": [{"context": request["context"], "index": raft.commit}]}
-                        ]
-                    }
                 raft.read_index(request["context"], self.now)
             case "synced":
                 raft.persisted(request["sync"])

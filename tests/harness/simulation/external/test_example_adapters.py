@@ -1,0 +1,82 @@
+"""The example adapters conform, and integration bugs planted in the Go one are found, shrunk and explained."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.command import command
+from tests.paths import ROOT
+
+pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
+ADAPTERS = ROOT / "docs/examples/adapters"
+GOPATH = Path("/usr/share/gocode")
+BUGS = {
+    "acknowledge-before-sync": (
+        "rd.MustSync ||",
+        "rd.MustSync && (len(rd.Entries) != 1 || rd.Entries[0].Data == nil || out.State.Role == `leader`) ||",
+        "entries-are-durable-first",
+    ),
+    "vote-not-persisted": ("hard := rd.HardState", "hard := rd.HardState; hard.Vote = 0", "votes-are-kept"),
+    "log-not-reloaded": (
+        "store := &storage{",
+        "r.Entries, r.Snapshot, r.HardState.Commit = nil, nil, 0; store := &storage{",
+        "entries-are-kept",
+    ),
+    "lease-reads-as-read-index": (
+        "PreVote: true,",
+        "PreVote: true, ReadOnlyOption: raft.ReadOnlyLeaseBased,",
+        "reads-are-confirmed",
+    ),
+    "commit-taken-for-applied": (
+        "PreVote: true,",
+        "PreVote: true, Applied: r.HardState.Commit,",
+        "every-entry-is-applied",
+    ),
+}
+
+
+def build_etcd_adapter(old: str = "", new: str = "") -> str:
+    if shutil.which("go") is None or not (GOPATH / "src/go.etcd.io/etcd/raft").is_dir():
+        pytest.skip("needs Debian 12's golang-go and golang-etcd-server-dev")
+    source = (ADAPTERS / "etcd-raft/main.go").read_text()
+    assert old in source
+    Path("main.go").write_text(source.replace(old, new))
+    environment = {**os.environ, "GO111MODULE": "off", "GOPATH": str(GOPATH)}
+    subprocess.run(["go", "build", "-o", "adapter", "main.go"], env=environment, check=True)
+    return "./adapter"
+
+
+def test_etcd_raft_conforms() -> None:
+    assert command("doctor", "--node-command", build_etcd_adapter()) == 0
+
+
+def test_sole_voter_with_synchronous_writes_survives_power_failures() -> None:
+    options = ("--nodes", "1", "--nemesis", "power", "--nemesis-interval", "1", "--time-limit", "10", "--seed", "1")
+    assert command("run", "--node-command", build_etcd_adapter(), *options, "--workload", "follower-reads") == 0
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("cargo") is None, reason="needs cargo and access to crates.io")
+def test_raft_rs_conforms() -> None:
+    shutil.copytree(ADAPTERS / "raft-rs", "crate", ignore=shutil.ignore_patterns("target"))
+    subprocess.run(["cargo", "build", "--quiet", "--target-dir", "target"], cwd="crate", check=True)
+    assert command("doctor", "--node-command", "crate/target/debug/raft-rs-adapter") == 0
+
+
+@pytest.mark.parametrize(("old", "new", "rule"), BUGS.values(), ids=BUGS)
+def test_planted_bug_is_found_shrunk_and_explained(old: str, new: str, rule: str) -> None:
+    options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--time-limit", "4", "--rate", "20")
+    assert command("run", "--node-command", build_etcd_adapter(old, new), *options, "--seed", "1", "--name", "r") == 1
+    assert command("shrink", "r", "--jobs", "1") in (0, 1)
+    original = Path("results/runs/r")
+    [shrunk] = {path.parent.resolve() for path in Path("results/runs").glob("*/verdict.json")} - {original.resolve()}
+    for run in (original, shrunk):
+        assert json.loads((run / "verdict.json").read_text())["cause"]["rule"] == rule
+    before, after = (json.loads((run / "run.json").read_text())["options"]["time-limit"] for run in (original, shrunk))
+    assert after < before
