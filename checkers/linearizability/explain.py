@@ -147,12 +147,14 @@ class _Case(Case[Action]):
         sent = [each for each in self.operations if each.invoked < action.returned]
         failed = [each for each in sent if each.outcome is EventType.FAIL and _would_write(each, value)]
         if failed:
-            text = f"{words.did(op)}, but {words.deed(failed[0])}, which {words.sent(failed[0])}, certainly failed"
+            text = f"{words.did(op)}, but {words.deed(failed[0])}, which "
+            text += f"{words.sent(failed[0])}, certainly failed"
             return "read-of-failed-write", text, failed[:1]
         hint = self._initial_hint(action, value)
         if writers:
             first = writers[0]
-            text = f"{words.did(op)}, before {words.deed(first)} {words.sent(first)}, the first write of that value"
+            text = f"{words.did(op)}, before {words.deed(first)} {words.sent(first)}, the first "
+            text += "write of that value"
             return "read-from-future", text + hint, writers[:1]
         text = f"{words.did(op)}, but nobody had written {words.value(words.needed(op))} by then"
         return "read-of-never-written-value", text + hint, ()
@@ -206,7 +208,8 @@ class _Case(Case[Action]):
             return None
         if any(one.invoked < other.returned for one, other in pairwise(rest)):
             return None
-        text = f"{words.did(self.op(last))}{self._if_initial(old[0])}, after {words.had_done(self.op(rest[0]))}"
+        text = f"{words.did(self.op(last))}{self._if_initial(old[0])}, after "
+        text += f"{words.had_done(self.op(rest[0]))}"
         for newer, older in pairwise(rest[:MOST_TOLD]):
             begun = words.at(self.op(newer).invoke.time)
             text += f"; that was invoked {begun}, after {words.had_done(self.op(older))}"

@@ -9,10 +9,18 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import MODELS, Action, Model, State
-from raftstorm.checkers.models.containers import Container
 from raftstorm.checkers.models.counters import Counter
-from raftstorm.checkers.objects import bag, fifo, fifo_pairs, greedy, lifo, lifo_depth, membership, sums
-from raftstorm.checkers.objects.drains import search_queue
+from raftstorm.checkers.objects import (
+    bag,
+    fifo,
+    fifo_pairs,
+    greedy,
+    lifo,
+    lifo_depth,
+    membership,
+    sums,
+    unordered_search,
+)
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach, merged
 from raftstorm.checkers.objects.search import search
 
@@ -46,6 +54,7 @@ class Thorough(NamedTuple):
 
 THOROUGH: Final[Mapping[str, Thorough]] = {
     "fifo-queue": Thorough(fifo_pairs.NAME, fifo_pairs.decide),
+    "unordered-queue": Thorough(unordered_search.NAME, unordered_search.decide),
     "stack": Thorough(lifo_depth.NAME, lifo_depth.decide),
 }
 
@@ -81,7 +90,8 @@ def _decide_part(model: Model, part: Sequence[Action], budget: Budget) -> Decisi
     fast = FAST.get(model.name)
     if fast is None or type(model) is not type(MODELS[model.name]):
         return Decision(search(model, part, budget), SEARCH, f"the general method for a {model.name}")
-    if model.name in THOROUGH and (order := greedy.attempt(part, last_out=model.name == "stack")) is not None:
+    ordered = model.name in ("fifo-queue", "stack")
+    if ordered and (order := greedy.attempt(part, last_out=model.name == "stack")) is not None:
         return Decision(order, greedy.NAME, f"no more than {greedy.SHORT} operations")
     try:
         return Decision(fast.decide(part), fast.name, fast.why)
@@ -96,7 +106,7 @@ def _decide_by_search(model: Model, part: Sequence[Action], budget: Budget, why:
             return Decision(specialized.decide(part, budget), specialized.name, why)
         except OutOfReach as more:
             why = str(more)
-    return Decision((search_queue if isinstance(model, Container) else search)(model, part, budget), SEARCH, why)
+    return Decision(search(model, part, budget), SEARCH, why)
 
 
 def _all_linearizable(decisions: Sequence[Decision]) -> Decision:

@@ -29,7 +29,7 @@ from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned
 from raftstorm.checkers.objects.lives import NEVER
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach
+from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
 
 NAME: Final = "pairing of additions and removals"
 STEPS_BETWEEN_LOOKS: Final = 512
@@ -138,8 +138,7 @@ class Pairs:
         self._drain_steps = _grouped([at for at, drain in enumerate(self._in_drain) if drain], self._takes.element)
         self._unknown = [a for a in ordered if a.call.output is UNKNOWN]
         kept = {a.call.input for a in self._unknown} or {None}
-        if len(kept) > 1:
-            raise OutOfReach("indeterminate dequeues exclude different elements")
+        assert len(kept) == 1, "shrinking excludes the same elements from every indeterminate removal"
         self._kept = frozenset(numbers.get(element, -1) for element in (kept.pop() or ()))  # type: ignore[attr-defined]
         self._budget = budget
         self._latest = -NEVER
@@ -327,6 +326,5 @@ def _grouped(open_: Sequence[int], element: Sequence[int]) -> dict[int, list[int
 
 
 def decide(actions: Sequence[Action], budget: Budget) -> Outcome:
-    """Decides linearizability, or raises OutOfReach if this algorithm does not apply. and OutOfTime when the budget is
-    used up."""
+    """Decides linearizability for any history of a FIFO queue. Raises OutOfTime."""
     return Pairs(actions, budget).decide()

@@ -40,9 +40,10 @@ def explain(cycle: Circle, table: Table, because: Because) -> Anomaly:
     edges = [_edge(names, *edge, reason) for edge, reason in zip(ends, reasons, strict=True)]
     keys = {reason.key for reason in reasons} - {None}
     cycle_length = len(set(cycle.txns))
+    reasoning = "; ".join(edge["text"] for edge in edges)
     return Anomaly(
         kind=classify(cycle),
-        text=f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself. {words.cast(operations)}",
+        text=f"{reasoning}: T1 would come before itself. {words.cast(operations)}",
         operations=sorted(operation.invoked for operation in operations),
         key=keys.pop() if len(keys) == 1 else None,
         details={

@@ -183,11 +183,13 @@ def _internal_anomalies(lists: Lists) -> list[Finding]:
         steps = table.operations[txn].value
         if (wrong := internal_of_lists(steps)) is not None:
             _, key, shown = steps[wrong[0]]
-            text = f"T1 read {words.name(key)} as {words.seen(shown or [])}, after its own steps had made it {wrong[1]}"
+            text = f"T1 read {words.name(key)} as {words.seen(shown or [])}, after its own "
+            text += f"steps had made it {wrong[1]}"
             internal.append(tell(table, "internal", [txn], text, key))
         if (early := future_read(steps)) is not None:
             (_, key, shown), (_, _, element) = steps[early[0]], steps[early[1]]
-            text = f"T1 read {words.name(key)} as {words.seen(shown)}, before it appended {words.value(element)} itself"
+            text = f"T1 read {words.name(key)} as {words.seen(shown)}, before it appended "
+            text += f"{words.value(element)} itself"
             future.append(tell(table, "future-read", [txn], text, key))
     return [*finding("internal", len(internal), internal), *finding("future-read", len(future), future)]
 

@@ -158,7 +158,8 @@ def _cyclic_versions(registers: Registers) -> list[Finding]:
             key = registers.table.keys[registers.version_key[versions[0]]]
             values = [registers.table.steps[registers.versions[v - len(registers.table.keys)]][2] for v in versions]
             listing = ", ".join(map(words.value, values[:8])) + (", ..." if len(values) > 8 else "")
-            text = f"{listing} of {words.name(key)} were each written by a transaction that had read another of them"
+            text = f"{listing} of {words.name(key)} were each written by a transaction that had "
+            text += "read another of them"
             yield tell(registers.table, "cyclic-versions", txns[:8], text, key)
 
     return finding("cyclic-versions", len(groups), examples())

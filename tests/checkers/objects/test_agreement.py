@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from hypothesis import given, settings
@@ -15,10 +16,8 @@ from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
 from raftstorm.checkers.objects import check_object, cuts, greedy
 from raftstorm.checkers.objects.decide import FAST, THOROUGH
-from raftstorm.checkers.objects.drains import search_queue
-from raftstorm.checkers.objects.fifo_pairs import Pairs
-from raftstorm.checkers.objects.lifo_depth import Depth
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, OutOfReach
+from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects.histories import Shape, Simulation, history
 from tests.checkers.objects.validate import core_flaw, flaw, possible
@@ -146,7 +145,10 @@ def compare_operations(operations: Sequence[Operation], shape: Shape) -> bool:
     truth = possible(shape.model, operations, everyone)
     assert truth or shape.wrong
     actions = model.relevant(read_actions(model, operations))
-    outcomes = [search_queue(model, part, Budget()) for part in model.parts(actions)]
+    # The general search cannot interleave a drain with other operations.
+    has_drains = any(action.call.f == "drain" for action in actions)
+    algorithm = THOROUGH[shape.model].decide if has_drains else partial(search, model)
+    outcomes = [algorithm(part, Budget()) for part in model.parts(actions)]
     assert all(isinstance(outcome, Linearizable) for outcome in outcomes) == truth
     if shape.model in FAST:
         fast_agrees(shape, operations, outcomes)
@@ -177,7 +179,7 @@ def thorough_agrees(shape: Shape, operations: Sequence[Operation], truth: bool) 
     attempted = greedy.attempt(actions, last_out=shape.model == "stack")
     assert attempted is None or flaw(shape.model, operations, [a.invoked for a in attempted.witness]) is None
     try:
-        outcome = (Depth if shape.model == "stack" else Pairs)(actions, Budget()).decide()
+        outcome = THOROUGH[shape.model].decide(actions, Budget())
     except OutOfReach:
         return
     assert isinstance(outcome, Linearizable) == truth

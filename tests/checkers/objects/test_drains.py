@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.objects import check_object, shrink
+from raftstorm.checkers.objects import check_object
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects.histories import Shape, history
 from tests.checkers.objects.test_agreement import compare_operations
@@ -55,10 +55,7 @@ def simulate(seed: int, model: str, size: int, *, repeats: bool = False, faults:
 @queues
 @pytest.mark.parametrize("repeats", [False, True])
 @pytest.mark.parametrize("seeds", [100, pytest.param(1_500, marks=pytest.mark.slow)])
-def test_algorithms_agree_with_brute_force(
-    model: str, repeats: bool, seeds: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(shrink, "FREE_LOOKS", 1_000)  # lets shrinking finish, so that minimality can be verified
+def test_algorithms_agree_with_brute_force(model: str, repeats: bool, seeds: int) -> None:
     histories = (simulate(seed, model, 8, repeats=repeats, faults=0.25) for seed in range(seeds))
     valid = sum(compare_operations(operations, Shape(model, wrong=0.25)) for operations in histories)
     assert 0.1 * seeds < valid < 0.9 * seeds
@@ -79,3 +76,7 @@ def test_long_histories_with_timeouts_need_no_search(model: str) -> None:
     result = check_object(model, simulate(1, model, 3_000))
     assert result.verdict is Verdict.VALID
     assert "log-linear" in result.algorithm
+
+
+def test_unordered_queue_with_repeats_drains_and_timeouts_is_decided() -> None:
+    assert check_object("unordered-queue", simulate(1, "unordered-queue", 200, repeats=True)).verdict is Verdict.VALID
