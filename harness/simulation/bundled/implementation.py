@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import traceback
 from collections.abc import Mapping
+from importlib import import_module
 from random import Random
 from typing import Any, Final, cast
 
-from raftstorm import node_image
 from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation import interface
@@ -38,7 +38,7 @@ class BundledImplementation:
     def __init__(self, *, modified: bool = False) -> None:
         self.timing = Timing(progress=PROGRESS_TIMEOUTS, transfer=Timing().transfer if modified else 1.0)
         self.features = frozenset(FEATURES)
-        if not getattr(node_image, "FOLLOWS_CONVENTIONS", True):
+        if not getattr(import_module("raftstorm.node_image"), "FOLLOWS_CONVENTIONS", True):
             self.features -= {CONVENTIONS}
         self._instrumented: dict[type[Raft], type[Raft]] = {}
 

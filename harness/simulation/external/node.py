@@ -47,7 +47,6 @@ class _Change:
     voters: frozenset[str]
     index: int
     deadline_tick: int
-    caught_up: set[str] = field(default_factory=set)
 
 
 class ExternalNode:
@@ -81,6 +80,8 @@ class ExternalNode:
         self._barriers: dict[tuple[int, int], int] = {}
         """Maps the term and index of a read barrier to the state machine's read context."""
         self._change: _Change | None = None
+        self._acknowledged: dict[str, int] = {}
+        """The highest index that each peer has acknowledged since the last change of leadership."""
         self._transfer_deadline: int | None = None
         self._choose_election_timeout()
         self._recover()
@@ -148,9 +149,8 @@ class ExternalNode:
             if message.kind == "read_index" and self._is_removed_leader():
                 return []
             self._call("message", data=message.data, **{"from": self._session.ids[sender]})
-            change = self._change
-            if change and message.kind == "append_response" and not message.reject and message.index >= change.index:
-                change.caught_up.add(sender)
+            if message.kind == "append_response" and not message.reject:
+                self._acknowledged[sender] = max(self._acknowledged.get(sender, 0), message.index)
         else:
             self.replica.peer(sender, message, clocks)
         return self._settle(clocks.monotonic)
@@ -254,9 +254,10 @@ class ExternalNode:
             return
         change = self._change or _Change(current.voters, 0, 0)
         target = Configuration(change.voters)
+        caught_up = {name for name, index in self._acknowledged.items() if index >= change.index}
         if current == target:
             self._change = None
-        elif step := next_step(current, change.voters, change.caught_up, self.raft.id, self._features):
+        elif step := next_step(current, change.voters, caught_up, self.raft.id, self._features):
             changes = [{"type": kind, "node": self._session.ids[name]} for kind, name in step.changes]
             wire_target = self._session.wire_configuration(target)
             self._call("change_membership", changes=changes, joint=step.joint, target=wire_target)
@@ -341,6 +342,7 @@ class ExternalNode:
         self._change, self._transfer_deadline, self.transfer_overdue = None, None, False
         for context in (*self._reads.values(), *self._barriers.values()):  # libraries drop these silently
             self._finish_read(context, None)
+        self._acknowledged.clear()
         self._reads.clear()
         self._barriers.clear()
         self.replica.leadership_changed()

@@ -1,4 +1,4 @@
-"""Small simulated clusters for tests, and what is awaited in them."""
+"""Helpers that create and drive small simulated clusters."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import Implementation
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.simulation.witness import Witness
 from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
@@ -20,13 +21,16 @@ def make(
     seed: int = 1,
     oscillators: dict[str, Oscillator] | None = None,
     witness: Witness | None = None,
+    implementation: Implementation | None = None,
     **options: Any,
 ) -> SimulatedCluster:
     """Nodes n1, n2, ... that are not started yet. `options`: of NodeConfig."""
     names = [f"n{number}" for number in range(1, count + 1)]
     options = {"election_timeout_s": 0.3, "heartbeat_interval_s": 0.06, **options}
     configs = {name: NodeConfig(node=name, peers=frozenset(names), **options) for name in names}
-    return SimulatedCluster(VirtualWorld(seed), configs, oscillators=oscillators, witness=witness)
+    return SimulatedCluster(
+        VirtualWorld(seed), configs, oscillators=oscillators, witness=witness, implementation=implementation
+    )
 
 
 def started(count: int = 3, **options: Any) -> SimulatedCluster:

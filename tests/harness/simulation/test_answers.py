@@ -1,4 +1,4 @@
-"""What clients are told, against the log that was committed; and the state that the log makes, against snapshots."""
+"""Client responses and snapshots are checked against the committed log."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_a_command_is_answered_by_its_own_entry(request_: dict[str, Any], index:
     assert Clients(log(None, WRITE, IN_SESSION)).ask(request_, index) == broken
 
 
-def test_an_entry_that_has_taken_the_place_of_the_own_one() -> None:
+def test_response_from_an_overwritten_entry() -> None:
     other = {**WRITE, "value": 6}
     assert Clients(log(None, WRITE), lost=other).ask(other, 2) == ["answers-are-of-the-own-entry"]
 
@@ -171,7 +171,7 @@ def with_another_value(parts: list[Any]) -> None:
     ],
 )
 @pytest.mark.parametrize("before", [(), (5,), (2, 4), (4, 2, 5)])
-def test_a_snapshot_is_what_the_log_makes(
+def test_snapshot_matches_the_reference_state(
     change: Callable[[list[Any]], None], rule: str | None, before: Sequence[int]
 ) -> None:
     """Also that of a node which is behind the others."""

@@ -1,4 +1,4 @@
-"""What can be done to simulated machines, and that the evidence says so only when it is so."""
+"""Fault injection on simulated machines, and its evidence."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ def stage() -> Stage:
     return Stage()
 
 
-def test_what_is_offered_is_what_an_experiment_may_ask_for(stage: Stage) -> None:
+def test_capabilities_match_the_backend_table(stage: Stage) -> None:
     assert {name for name, place in vars(stage.able).items() if place is not None} == set(BACKEND_CAPABILITIES["sim"])
 
 
-def test_a_cut_is_proven_by_silence_and_healed_when_all_hear_all(stage: Stage) -> None:
+def test_partition_and_healing_are_verified(stage: Stage) -> None:
     assert stage.network is not None
     details = stage.works(stage.network.cut("f1", [THERE]))
     assert details == {"n1->n2": "silent, 0 dropped so far"}
@@ -74,7 +74,7 @@ def test_a_link_that_two_faults_cut_is_open_when_both_are_lifted(stage: Stage) -
     stage.works(stage.network.verify_healed())
 
 
-def test_a_cut_that_has_no_effect_is_told(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ineffective_partition_is_reported(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     assert stage.network is not None
     monkeypatch.setattr(stage.cluster.network, "cut", lambda links: None)
     assert stage.fails(stage.network.cut("f1", [THERE])) == "n2 hears n1"
@@ -98,7 +98,7 @@ def test_a_restart_waits_until_the_node_takes_part(stage: Stage) -> None:
     assert node.started
 
 
-def test_a_node_that_does_not_start_is_told(stage: Stage) -> None:
+def test_failed_start_is_reported(stage: Stage) -> None:
     assert stage.processes is not None
     stage.works(stage.processes.kill(["n2"]))
     assert stage.cluster.machines["n2"].disk.harm(Harm.BIT_FLIP, Random(1)) is not None
@@ -137,7 +137,7 @@ def test_a_disturbance_is_read_from_the_link(stage: Stage) -> None:
     stage.works(stage.packets.verify_healed())
 
 
-def test_a_link_does_what_all_disturbances_ask_for_that_are_in_force(stage: Stage) -> None:
+def test_link_impairments_combine(stage: Stage) -> None:
     assert stage.packets is not None
     stage.works(stage.packets.disturb("f1", [THERE], Hindrance(loss=0.2)))
     stage.works(stage.packets.disturb("f2", [THERE, BACK], Hindrance(duplicate=0.3)))
@@ -151,7 +151,7 @@ def test_a_link_does_what_all_disturbances_ask_for_that_are_in_force(stage: Stag
     stage.works(stage.packets.verify_healed())
 
 
-def test_power_at_once_and_back(stage: Stage) -> None:
+def test_immediate_power_cut_and_restore(stage: Stage) -> None:
     assert stage.power is not None
     details = stage.works(stage.power.cut(["n1", "n2"]))
     assert set(details["n1"]) == {"pid", "lost_bytes"}
@@ -169,7 +169,7 @@ def test_power_in_the_middle_of_work(stage: Stage) -> None:
     stage.works(stage.power.restore([machine.name]))
 
 
-def test_power_that_does_not_come_to_fail(stage: Stage) -> None:
+def test_untriggered_power_cut_is_ineffective(stage: Stage) -> None:
     """A process that stands still does nothing more. When the power is restored it will not fail later."""
     assert stage.power is not None
     machine = follower(stage.cluster)
@@ -193,7 +193,7 @@ def test_a_slow_disk(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("failure", [DiskFailure.FULL, DiskFailure.WRITES, DiskFailure.SYNCS])
-def test_a_disk_that_fails_ends_its_node_and_mending_starts_it(stage: Stage, failure: DiskFailure) -> None:
+def test_disk_failure_stops_the_node_until_repair(stage: Stage, failure: DiskFailure) -> None:
     assert stage.disks is not None
     assert stage.processes is not None
     machine = lead(stage.cluster)
@@ -245,7 +245,7 @@ def test_a_flipped_bit_is_found_when_the_node_recovers(stage: Stage) -> None:
     stage.works(stage.disks.verify_healed())
 
 
-def test_a_node_that_believes_a_flipped_bit_says_so(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_starting_from_a_corrupt_disk_is_logged(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     """As one would whose recovery checks nothing: here the disk gives back what was written after all."""
     assert stage.disks is not None
     sound = Disk.read(stage.cluster.machines["n1"].disk)
@@ -254,7 +254,7 @@ def test_a_node_that_believes_a_flipped_bit_says_so(stage: Stage, monkeypatch: p
     assert "CRITICAL storage: started from a disk that was harmed (bit-flip)" in stage.cluster.machines["n1"].log[-1]
 
 
-def test_nothing_durable_nothing_flipped(stage: Stage) -> None:
+def test_bit_flip_needs_durable_data(stage: Stage) -> None:
     assert stage.disks is not None
     machine = stage.cluster.machines["n1"]
     machine.kill()

@@ -1,4 +1,4 @@
-"""`--node-source` in the simulator: somebody's own node, in our process and in those that search."""
+"""`--node-source` in the simulator and in worker processes."""
 
 from __future__ import annotations
 
@@ -66,11 +66,11 @@ def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
     assert not list(folder.rglob("__pycache__"))
 
 
-def test_what_a_search_finds_in_it_can_be_repeated_and_judged(capsys: pytest.CaptureFixture[str]) -> None:
+def test_explore_finding_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", (LAX[0], re.escape(LAX[1]), LAX[2]), absolute=True)
     search = ("--node-source", "mine", "--seed", "1", "--runs", "40", "--jobs", "2", "--name", "s", "--json")
     assert command("explore", *search) == 1
-    finding = _told(capsys)["findings"][0]
+    finding = _last_json(capsys)["findings"][0]
     assert "--node-source mine" in finding["command"]
     assert command(*finding["command"].split()[1:], "--name", "again", "--json") == 1
     run = json.loads(Path("results/runs/again/run.json").read_text())
@@ -81,7 +81,7 @@ def test_what_a_search_finds_in_it_can_be_repeated_and_judged(capsys: pytest.Cap
     assert command("check", "again") == 1
 
 
-def test_it_is_simulated_as_it_is_when_the_run_begins() -> None:
+def test_source_is_reloaded_for_each_run() -> None:
     folder = copied("mine")
     assert command("run", *QUICK, "--node-source", "mine", "--name", "one") in (0, 2)
     path = folder / "driver" / "node.py"
@@ -89,7 +89,7 @@ def test_it_is_simulated_as_it_is_when_the_run_begins() -> None:
     assert command("run", *QUICK, "--node-source", "mine") == 3
 
 
-def test_its_own_bugs(capsys: pytest.CaptureFixture[str]) -> None:
+def test_copy_has_its_own_bug_catalogue(capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", ("bugs.py", '"forget-vote"', '"lose-vote"'))
     bug = ("--bug", "lose-vote")
     assert command("run", "--cluster", "sim", "--seed", "2", "--rate", "50", *bug, "--node-source", "mine") == 1
@@ -98,7 +98,7 @@ def test_its_own_bugs(capsys: pytest.CaptureFixture[str]) -> None:
     hunt = ("hunt", "lose-vote", "--runs-per-bug", "2", "--time-limit", "3", "--rate", "50", "--jobs", "1", "--json")
     for arguments in (("--node-source", "mine", *hunt), (*hunt, "--node-source", "mine", "--fresh")):
         assert command("bugs", *arguments) == 0
-        assert [row["found"] for row in _told(capsys)["bugs"]] == [True, False]
+        assert [row["found"] for row in _last_json(capsys)["bugs"]] == [True, False]
 
 
 @pytest.mark.parametrize(
@@ -106,11 +106,11 @@ def test_its_own_bugs(capsys: pytest.CaptureFixture[str]) -> None:
     [
         (("driver/node.py", "class Node", "class Knot"), "cannot import name 'Node' from 'raftstorm.node_image.driver"),
         (("driver/node.py", "class Node", "class"), "SyntaxError: "),
-        (("driver/config.py", "session_ttl_entries", "session_ttl"), "unexpected keyword argument 'session_ttl_en"),
+        (("driver/config.py", "session_ttl_entries", "session_ttl"), "unexpected keyword argument 'session_ttl"),
         (("**/*.py", r"\bapplied_hash\b", "hash_of_all"), "'Replica' object has no attribute 'applied_hash'"),
     ],
 )
-def test_what_the_simulator_misses_in_it_is_told_in_a_sentence(
+def test_missing_interface_is_a_one_line_error(
     change: tuple[str, str, str], sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     copied("mine", change)
@@ -121,6 +121,28 @@ def test_what_the_simulator_misses_in_it_is_told_in_a_sentence(
     assert not Path("results").exists()
 
 
-def _told(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
+def _last_json(capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
     said: dict[str, Any] = json.loads(capsys.readouterr().out.splitlines()[-1])
     return said
+
+
+def test_copy_may_take_two_election_timeouts_to_abandon_a_transfer() -> None:
+    copied("mine", ("raft/transfer.py", r"\.election_timeout_s", ".election_timeout_s * 2"))
+    faults = ("--nemesis", "membership,pause", "--nemesis-interval", "1", "--time-limit", "20", "--rate", "10")
+    assert command("run", *QUICK, *faults, "--node-source", "mine") in (0, 2)
+
+
+def test_copy_can_opt_out_of_conventions() -> None:
+    copied("mine", ("__init__.py", r"\Z", "FOLLOWS_CONVENTIONS = False\n"))
+    assert command("run", *QUICK, "--node-source", "mine", "--name", "r") in (0, 2)
+    run = json.loads(Path("results/runs/r/run.json").read_text())
+    assert "commits-follow-the-match" in run["simulation"]["invariants"]["not_applicable"]
+
+
+def test_recovered_entries_are_checked_without_private_attributes(capsys: pytest.CaptureFixture[str]) -> None:
+    corrupt = ("storage/payloads.py", r"EntryKind\(kind\), data", "EntryKind(kind), data * 2")
+    copied("mine", ("raft/**/*.py", r"\b_state\b", "_core"), ("raft/raft.py", "last_entries", "tail"), corrupt)
+    assert (
+        command("run", *QUICK, "--nemesis", "kill", "--nemesis-interval", "1", "--node-source", "mine", "--json") == 1
+    )
+    assert _last_json(capsys)["cause"]["rule"] == "logs-match"

@@ -1,4 +1,4 @@
-"""Client ports of simulated nodes, as clients find them; and what nodes tell of themselves."""
+"""Client connections and status requests of simulated nodes."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_connections_break_when_the_process_ends() -> None:
             run(cluster, wait())
 
 
-def test_what_was_answered_before_the_crash_arrives() -> None:
+def test_response_sent_before_a_crash_arrives() -> None:
     cluster = started()
     machine = lead(cluster)
 
@@ -110,7 +110,7 @@ def test_a_client_that_is_gone_gets_nothing_and_disturbs_nobody() -> None:
     assert not cluster.ports[machine.name]._connections
 
 
-def test_status_is_what_the_node_says_and_nothing_when_it_cannot() -> None:
+def test_status_of_running_and_unavailable_nodes() -> None:
     cluster = started()
     system = SimulatedSystem(cluster)
     node = next(node for node in cluster.nodes if node.name == lead(cluster).name)
@@ -123,7 +123,7 @@ def test_status_is_what_the_node_says_and_nothing_when_it_cannot() -> None:
     assert cluster.world.now() - began == NS
 
 
-def test_a_process_is_asked_for_and_started_through_the_system() -> None:
+def test_system_reports_pid_and_starts_process() -> None:
     cluster = make()
     system, node = SimulatedSystem(cluster), cluster.nodes[0]
     assert run(cluster, system.pid(node)) is None

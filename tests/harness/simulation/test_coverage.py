@@ -1,4 +1,4 @@
-"""Which states nodes are said to have been in."""
+"""The abstract node states that coverage counts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def leaders(states: set[State]) -> set[State]:
     return {state for state in states if state[1] != DOWN and state[2] == LEADER}
 
 
-def test_nodes_are_told_apart_by_what_they_are_and_not_by_name() -> None:
+def test_states_ignore_node_names() -> None:
     """Which node leads differs from seed to seed."""
     quiet = [started(5, seed=seed) for seed in range(1, 6)]
     for cluster in quiet:
@@ -30,7 +30,7 @@ def test_nodes_are_told_apart_by_what_they_are_and_not_by_name() -> None:
     assert all(other == first for other in others)
 
 
-def test_a_process_that_is_down_or_stands_still_is_in_another_state() -> None:
+def test_down_and_paused_are_distinct_states() -> None:
     cluster = started(3)
     quiet = states_of(cluster)
     other = follower(cluster)

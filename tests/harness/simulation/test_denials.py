@@ -1,4 +1,4 @@
-"""A leader that is deposed has not yet failed its clients."""
+"""A deposed leader must not report pending commands as definitely failed."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What a disk has after a crash: never less than was durable, never more than was handed over, and what recovery says
-of damage."""
+"""The content of a simulated disk after crashes, failures and corruption."""
 
 from __future__ import annotations
 
@@ -44,14 +43,14 @@ def outcomes(crash: str, **parts: bytes) -> set[bytes | None]:
     return after
 
 
-def test_a_kill_loses_what_was_not_handed_over_and_of_what_was_all_or_nothing() -> None:
+def test_kill_loses_unflushed_data() -> None:
     assert outcomes("kill", durable=b"dd", handed=b"hh", written=b"ww") == {b"dd", b"ddhh"}
     assert outcomes("kill", durable=b"dd") == {b"dd"}
     assert outcomes("kill", handed=b"hh") == {None, b"hh"}
     assert outcomes("kill", written=b"ww") == {None}
 
 
-def test_what_a_process_has_found_no_later_kill_takes() -> None:
+def test_recovered_data_survives_later_kills() -> None:
     for seed in SEEDS:
         twice = disk(seed, durable=b"dd", handed=b"hh")
         twice.kill()
@@ -60,7 +59,7 @@ def test_what_a_process_has_found_no_later_kill_takes() -> None:
         assert twice.read() == found
 
 
-def test_a_power_failure_after_a_kill_takes_what_only_the_kernel_had() -> None:
+def test_power_failure_loses_the_page_cache() -> None:
     after = set()
     for seed in SEEDS:
         twice = disk(seed, durable=b"dd", handed=b"h")
@@ -70,7 +69,7 @@ def test_a_power_failure_after_a_kill_takes_what_only_the_kernel_had() -> None:
     assert after == {b"dd", b"ddh", b"dd\0"}
 
 
-def test_a_power_failure_tears_what_was_handed_over() -> None:
+def test_power_failure_tears_flushed_data() -> None:
     after = outcomes("lose_power", durable=b"dd", handed=b"abc", written=b"ww")
     assert {b"dd", b"dda", b"ddab", b"ddabc"} < after
     assert b"dd\0\0\0" in after  # its sector was never written
@@ -139,7 +138,7 @@ def test_a_sync_that_power_tears_leaves_a_part() -> None:
     assert not Disk(Random(1)).can_tear("log")
 
 
-def test_after_a_sync_that_failed_nobody_knows() -> None:
+def test_failed_sync_leaves_durability_unknown() -> None:
     after = set()
     for seed in SEEDS:
         failing = disk(seed, durable=b"dd", handed=b"hh")
@@ -151,7 +150,7 @@ def test_after_a_sync_that_failed_nobody_knows() -> None:
     assert after == {b"dd", b"ddhh"}
 
 
-def test_a_replacement_has_happened_or_has_not() -> None:
+def test_replacement_is_atomic() -> None:
     after = set()
     for seed in SEEDS:
         replacing = disk(seed)
@@ -209,7 +208,7 @@ def killed_with_a_log(cluster: SimulatedCluster) -> Machine:
 @pytest.mark.parametrize("stored", Stored)
 @pytest.mark.parametrize("harm", Harm)
 @pytest.mark.parametrize("seed", range(12))
-def test_recovery_refuses_what_was_harmed_and_takes_the_mended_disk(seed: int, harm: Harm, stored: Stored) -> None:
+def test_recovery_refuses_corruption_until_repair(seed: int, harm: Harm, stored: Stored) -> None:
     """A log of one segment, or of several."""
     segment_bytes = 200 if seed % 2 or harm is Harm.TRUNCATION else 1 << 20
     machine = killed_with_a_log(started(3, seed=seed, snapshot_every_entries=12, segment_bytes=segment_bytes))
@@ -237,14 +236,14 @@ def write(machine: object, number: int) -> None:
     machine.give(lambda node, clocks: node.client_line(1, request, clocks))  # type: ignore[attr-defined]
 
 
-def test_where_nothing_is_durable_nothing_can_rot() -> None:
+def test_empty_disk_cannot_be_corrupted() -> None:
     for harm in Harm:
         assert Disk(Random(1)).harm(harm, Random(1)) is None
         assert disk(1, handed=b"h").harm(harm, Random(1)) is None
         assert disk(1, durable=b"only").harm(harm, Random(1)) is None
 
 
-def test_of_the_last_file_a_bit_is_flipped_that_something_stands_behind() -> None:
+def test_bit_flip_avoids_the_last_batch() -> None:
     hit = set()
     for seed in SEEDS:
         longer = disk(seed, durable=b"old")

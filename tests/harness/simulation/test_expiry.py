@@ -1,4 +1,4 @@
-"""What has a time to live lasts for that time, whatever the wall clock says."""
+"""A time to live is independent of the wall clock."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ def test_the_power_fails_before_so_many_effects_are_carried_out() -> None:
     assert carried == []
 
 
-def test_a_start_has_a_new_pid_and_forgets_what_was_to_fail() -> None:
+def test_start_resets_pid_and_pending_crash() -> None:
     cluster = started()
     machine = follower(cluster)
     assert machine.pid == 1
@@ -107,7 +107,7 @@ def note(seen: list[int], number: int) -> list[Effect]:
     return []
 
 
-def test_what_came_for_a_process_that_was_killed_is_nothing_to_the_next() -> None:
+def test_queued_inputs_die_with_the_process() -> None:
     cluster = started()
     machine = follower(cluster)
     seen: list[int] = []

@@ -1,5 +1,4 @@
-"""Members side by side at the end of a simulated run: whoever holds something else is found, though no client sees it
-and nobody looks into the nodes."""
+"""Comparing final states finds divergence that no client observed."""
 
 from __future__ import annotations
 
@@ -64,7 +63,7 @@ def verdicts(outcome: Simulated) -> dict[str, Verdict]:
     return {result.checker: result.verdict for result in results}
 
 
-def test_it_alone_finds_what_no_client_has_seen() -> None:
+def test_state_comparison_finds_what_clients_miss() -> None:
     usual = verdicts(simulate(create_plan(experiment(**QUIET))))
     assert usual.pop("member-states") is Verdict.VALID
     assert set(usual.values()) == {Verdict.VALID}
@@ -73,7 +72,7 @@ def test_it_alone_finds_what_no_client_has_seen() -> None:
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_nothing_is_compared_of_nodes_that_do_not_know_the_question() -> None:
+def test_nodes_without_state_requests_are_not_compared() -> None:
     """Like those of version 0.1.0."""
     folder = copied("older", ("replica/replica.py", 'case "state"', 'case "something else"'))
     with node_loader.use_node_source(experiment(**QUIET, node_source=str(folder))):

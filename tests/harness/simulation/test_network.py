@@ -1,4 +1,4 @@
-"""A network of two nodes, and what becomes of messages in it."""
+"""Message delivery between two simulated nodes, with and without faults."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_messages_of_a_link_arrive_in_their_order_soon(seed: int, pauses: list[f
     assert all(DELAY_S / 2 <= (at - began) / NS <= 1.5 * DELAY_S for began, at in zip(sent, pair.times, strict=True))
 
 
-def test_a_cut_is_one_way_and_loses_what_is_under_way() -> None:
+def test_cut_is_directed_and_drops_in_flight_messages() -> None:
     pair = Pair()
     pair.send(1)
     pair.network.cut([THERE])
@@ -95,7 +95,7 @@ def test_cuts_add_up() -> None:
     assert pair.arrived == [2, 3]
 
 
-def test_what_is_sent_into_a_clogged_link_comes_later_in_its_order() -> None:
+def test_clogged_link_delivers_later_in_order() -> None:
     pair = Pair()
     pair.send(1)
     pair.network.clog(THERE)
@@ -147,7 +147,7 @@ def test_loss(loss: float, least: int, most: int) -> None:
     assert pair.events == Counter(sent=1000, delivered=len(pair.arrived), lost=1000 - len(pair.arrived))
 
 
-def test_duplicates_come_twice_and_what_is_sent_back_does_not() -> None:
+def test_duplication_is_directed() -> None:
     pair = Pair()
     pair.network.hinder(THERE, Hindrance(duplicate=1.0))
     pair.send(1, 2)
@@ -179,7 +179,7 @@ def test_a_slow_link_delays_and_keeps_the_order() -> None:
     assert pair.arrived == [1, 2, 3, 4]
 
 
-def test_what_goes_to_many_is_sent_as_one_and_arrives_as_many() -> None:
+def test_broadcast_delivers_separate_copies() -> None:
     world = VirtualWorld()
     arrived: list[tuple[str, object]] = []
     network = Network(world, Random(1), codec, lambda sender, to, message: arrived.append((to, message)))

@@ -1,4 +1,4 @@
-"""Messages that somebody holds back, as the simulator's own checks see them."""
+"""Messages held by the user do not cause liveness findings."""
 
 from __future__ import annotations
 

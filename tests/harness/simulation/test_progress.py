@@ -1,4 +1,4 @@
-"""Progress without everybody: a calm majority is enough, whatever the others do, and without one nothing is said."""
+"""A healthy majority must make progress; nothing is required without one."""
 
 from __future__ import annotations
 
@@ -35,12 +35,10 @@ def test_a_voter_that_does_not_know_of_its_vote(bug: str | None) -> None:
     pass_time(cluster, 5)
     assert (cluster.leader is None) == (bug is not None)
     assert len(found) == (bug is not None)
-    assert all(
-        "though n1 and n3 run, and n1 and the others hear each other: a cluster serves" in text for text in found
-    )
+    assert all("though n1 and n3 run, and n1 and the others hear each other: a cluster makes" in text for text in found)
 
 
-def test_one_that_hears_a_majority_is_enough() -> None:
+def test_star_topology_makes_progress() -> None:
     """The others hear nobody but it, so only it can be elected."""
     cluster = started(5)
     found = watched(cluster)
@@ -51,7 +49,7 @@ def test_one_that_hears_a_majority_is_enough() -> None:
     assert found == []
 
 
-def test_a_majority_that_is_hindered_may_take_for_ever() -> None:
+def test_impaired_majority_may_stall() -> None:
     cluster = started(3)
     found = watched(cluster)
     for link in links(cluster, cluster.names):
@@ -60,7 +58,7 @@ def test_a_majority_that_is_hindered_may_take_for_ever() -> None:
     assert found == []
 
 
-def test_who_could_win_lacks_a_quorum_and_who_has_one_is_behind() -> None:
+def test_no_electable_node_is_not_a_violation() -> None:
     """Two of three run, and hear each other. One has a joint configuration, which needs the third, and the other lacks
     that entry."""
     cluster = started(3)

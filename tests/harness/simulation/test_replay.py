@@ -89,7 +89,7 @@ def test_faults_strike_at_the_same_times_and_targets(seed: str) -> None:
     assert (find(RESULTS, "second").path / "schedule.toml").exists()
 
 
-def test_the_same_seed_fills_the_same_folder_which_tells_of_the_run() -> None:
+def test_same_seed_stores_the_same_files() -> None:
     options = ("--seed", "4", "--time-limit", "5")
     first, second = run("first", *options), run("second", *options)
     assert first["simulation"]["digest"] == second["simulation"]["digest"]
@@ -101,7 +101,16 @@ def test_the_same_seed_fills_the_same_folder_which_tells_of_the_run() -> None:
 def _tells_of_a_simulated_run(folder: Path, stored: dict[str, Any]) -> None:
     assert stored["engine"] == "simulation"
     simulation = stored["simulation"]
-    assert set(simulation) == {"asked", "digest", "drawn", "findings", "messages", "steps"}
+    assert set(simulation) == {
+        "asked",
+        "digest",
+        "drawn",
+        "findings",
+        "messages",
+        "steps",
+        "implementation",
+        "invariants",
+    }
     assert set(simulation["asked"]["nemesis"]) >= set(stored["options"]["nemesis"])
     assert simulation["asked"]["swarm"]
     assert stored["options"]["swarm"]
@@ -145,7 +154,7 @@ def test_a_finding_of_the_simulator_makes_the_run_invalid(capsys: pytest.Capture
         (["--cluster", "sim", "--bug", "no-such-bug"], "no-such-bug"),
     ],
 )
-def test_what_does_not_fit_is_told_in_one_sentence(
+def test_invalid_options_are_one_line_errors(
     options: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert command("run", *options) == 3

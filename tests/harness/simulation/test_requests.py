@@ -1,4 +1,4 @@
-"""Who has to answer other nodes, on clusters with and without the bugs that keep silent."""
+"""Nodes must respond to stale leaders and to candidates."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def noticed(cluster: SimulatedCluster) -> list[str]:
 
 
 @pytest.mark.parametrize("bug", [None, "silent-in-a-newer-term"])
-def test_a_node_that_has_stood_in_vain(bug: str | None) -> None:
+def test_failed_candidate_reports_its_newer_term(bug: str | None) -> None:
     """It was told to stand, and nobody has heard it."""
     cluster = started(3, bug=bug)
     found = noticed(cluster)
@@ -50,7 +50,7 @@ def test_a_voter_that_does_not_know_of_its_vote(bug: str | None) -> None:
     assert all(text.startswith("n3 ignores n1, which asks for its vote, ") for text in found)
 
 
-def test_whoever_may_hear_a_leader_need_not_answer() -> None:
+def test_node_that_hears_a_leader_may_ignore_candidates() -> None:
     """One that returns asks for votes before it has heard the leader; and one that hears nobody asks for ever."""
     cluster = started(5)
     found = noticed(cluster)

@@ -1,4 +1,4 @@
-"""Each rule, kept and broken, on a Raft that is made up."""
+"""Each protocol invariant, satisfied and violated by a fake Raft state."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ THREE = Configuration(frozenset({"n1", "n2", "n3"}))
 
 
 @dataclass
-class Made:
+class FakeRaft:
     """As much of a Raft as rules look at. `terms`: of its log's entries, from the first."""
 
     id: str
@@ -72,16 +72,16 @@ class Scene:
             self.broken.append(rule)
             self.texts.append(told(rule, what))
 
-    def start(self, made: Made, lease_s: float = 1.0) -> Made:
-        self.rules.on_start(cast(Raft, made), lease_s)
-        return made
+    def start(self, raft: FakeRaft, lease_s: float = 1.0) -> FakeRaft:
+        self.rules.on_start(cast(Raft, raft), lease_s)
+        return raft
 
-    def hear(self, made: Made, sender: str, message: Message) -> None:
-        self.rules.on_receive(cast(Raft, made), sender, summarize(message), Clocks(self.now, self.now))
+    def hear(self, raft: FakeRaft, sender: str, message: Message) -> None:
+        self.rules.on_receive(cast(Raft, raft), sender, summarize(message), Clocks(self.now, self.now))
 
     def ready(
         self,
-        made: Made,
+        raft: FakeRaft,
         *entries: Entry,
         durable: bool = True,
         snapshot: Snapshot | None = None,
@@ -90,26 +90,26 @@ class Scene:
         reads: Sequence[ReadState] = (),
     ) -> None:
         self.number += 1
-        vote = HardState(made.term, made.vote)
+        vote = HardState(raft.term, raft.vote)
         ready = Ready(
             self.number, vote, entries, snapshot, (), tuple(messages), tuple(committed), tuple(reads), changed=False
         )
-        self.rules.on_ready(cast(Raft, made), ready)
+        self.rules.on_ready(cast(Raft, raft), ready)
         self.rules.on_step()
         if durable:
-            self.sync(made)
+            self.sync(raft)
 
-    def sync(self, made: Made) -> None:
-        self.rules.on_synced(made.id, self.rules.last_ready(made.id))
-        self.rules.on_persisted(cast(Raft, made), self.number)
+    def sync(self, raft: FakeRaft) -> None:
+        self.rules.on_synced(raft.id, self.rules.last_ready(raft.id))
+        self.rules.on_persisted(cast(Raft, raft), self.number)
 
-    def append(self, made: Made, *terms: int, **more: Any) -> None:
+    def append(self, raft: FakeRaft, *terms: int, **more: Any) -> None:
         """Adds entries at the end of its log."""
-        first = made.last_index + 1
-        made.terms += terms
-        self.ready(made, *(entry(index, term) for index, term in enumerate(terms, first)), **more)
+        first = raft.last_index + 1
+        raft.terms += terms
+        self.ready(raft, *(entry(index, term) for index, term in enumerate(terms, first)), **more)
 
-    def elect(self, leader: Made, *voters: str) -> Made:
+    def elect(self, leader: FakeRaft, *voters: str) -> FakeRaft:
         """`voters` beside itself."""
         for name in voters:
             self.hear(leader, name, VoteResponse(leader.term, True))
@@ -117,7 +117,7 @@ class Scene:
         self.append(leader, leader.term)
         return leader
 
-    def follow(self, follower: Made, leader: str, message: Message, match: int, *entries: Entry) -> None:
+    def follow(self, follower: FakeRaft, leader: str, message: Message, match: int, *entries: Entry) -> None:
         """The follower accepts it and stores these entries."""
         self.hear(follower, leader, message)
         if entries:
@@ -137,7 +137,7 @@ def scene() -> Scene:
     return Scene()
 
 
-def test_a_broken_rule_is_told_with_what_was_done_the_rule_and_its_source() -> None:
+def test_violation_text_cites_statement_and_source() -> None:
     assert told("one-vote-a-term", "n1 votes for n2 and for n3 in term 4") == (
         "n1 votes for n2 and for n3 in term 4: a node votes for at most one candidate in a term (Raft paper, 5.2)"
     )
@@ -153,24 +153,24 @@ def test_a_broken_rule_is_told_with_what_was_done_the_rule_and_its_source() -> N
 @pytest.mark.parametrize("durable", [True, False])
 @pytest.mark.parametrize("message", [VoteResponse(2, True), RequestVote(2, 0, 0)])
 def test_a_vote_is_durable_before_it_leaves(scene: Scene, message: VoteResponse | RequestVote, durable: bool) -> None:
-    made = scene.start(Made("n1"))
-    made.term, made.vote = 2, "n1" if isinstance(message, RequestVote) else "n2"
-    scene.ready(made, durable=durable)
+    raft = scene.start(FakeRaft("n1"))
+    raft.term, raft.vote = 2, "n1" if isinstance(message, RequestVote) else "n2"
+    scene.ready(raft, durable=durable)
     scene.rules.on_send("n1", "n2", summarize(message))
     assert scene.broken == ([] if durable else ["votes-are-durable-first"])
 
 
-def test_what_a_node_believes_to_be_durable_counts_only_after_a_sync(scene: Scene) -> None:
-    made = scene.start(Made("n1"))
-    made.term, made.vote = 2, "n2"
-    scene.ready(made, durable=False)
-    scene.rules.on_persisted(cast(Raft, made), scene.number)
+def test_durability_requires_a_completed_sync(scene: Scene) -> None:
+    raft = scene.start(FakeRaft("n1"))
+    raft.term, raft.vote = 2, "n2"
+    scene.ready(raft, durable=False)
+    scene.rules.on_persisted(cast(Raft, raft), scene.number)
     scene.rules.on_send("n1", "n2", summarize(VoteResponse(2, True)))
     assert scene.broken == ["votes-are-durable-first"]
 
 
 def test_a_refusal_needs_nothing(scene: Scene) -> None:
-    scene.start(Made("n1"))
+    scene.start(FakeRaft("n1"))
     scene.rules.on_send("n1", "n2", summarize(VoteResponse(7, False)))
     assert scene.broken == []
 
@@ -182,7 +182,7 @@ def test_a_refusal_needs_nothing(scene: Scene) -> None:
 def test_a_voter_compares_the_logs(
     scene: Scene, terms: list[int], last_index: int, last_term: int, holds: bool
 ) -> None:
-    voter = scene.start(Made("n1", terms=terms))
+    voter = scene.start(FakeRaft("n1", terms=terms))
     scene.hear(voter, "n2", RequestVote(2, last_index, last_term))
     voter.term, voter.vote = 2, "n2"
     scene.ready(voter)
@@ -191,7 +191,7 @@ def test_a_voter_compares_the_logs(
 
 def test_a_vote_that_is_repeated_is_not_compared_again(scene: Scene) -> None:
     """The candidate may have been elected meanwhile, and have sent entries."""
-    voter = scene.start(Made("n1"))
+    voter = scene.start(FakeRaft("n1"))
     for _ in range(2):
         scene.hear(voter, "n2", RequestVote(2, 0, 0))
         voter.term, voter.vote = 2, "n2"
@@ -201,7 +201,7 @@ def test_a_vote_that_is_repeated_is_not_compared_again(scene: Scene) -> None:
 
 
 def test_a_vote_that_changes_within_a_term(scene: Scene) -> None:
-    voter = scene.start(Made("n1", 2, "n2"))
+    voter = scene.start(FakeRaft("n1", 2, "n2"))
     scene.hear(voter, "n3", RequestVote(2, 0, 0))
     voter.vote = "n3"
     scene.ready(voter)
@@ -209,13 +209,13 @@ def test_a_vote_that_changes_within_a_term(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize(("voters", "holds"), [(("n2", "n3"), True), (("n2",), False), ((), False)])
-def test_who_leads_was_voted_for_by_a_quorum(scene: Scene, voters: tuple[str, ...], holds: bool) -> None:
-    scene.elect(scene.start(Made("n1", 4)), *voters)
+def test_leader_needs_a_quorum_of_votes(scene: Scene, voters: tuple[str, ...], holds: bool) -> None:
+    scene.elect(scene.start(FakeRaft("n1", 4)), *voters)
     assert scene.broken == ([] if holds else ["elected-by-a-quorum"])
 
 
 def test_a_vote_of_another_term_elects_nobody(scene: Scene) -> None:
-    leader = scene.elect(scene.start(Made("n1", 4)), "n2", "n3")
+    leader = scene.elect(scene.start(FakeRaft("n1", 4)), "n2", "n3")
     leader.role, leader.term = Role.CANDIDATE, 5
     scene.ready(leader)
     scene.elect(leader, "n2")
@@ -227,9 +227,9 @@ def test_a_vote_of_another_term_elects_nobody(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize(("match", "holds"), [(3, True), (4, False)])
-def test_an_entry_is_durable_before_it_is_said_to_be_held(scene: Scene, match: int, holds: bool) -> None:
-    made = scene.start(Made("n1", terms=[1, 1, 1]))
-    scene.append(made, 1, durable=False)
+def test_entry_is_durable_before_acknowledgement(scene: Scene, match: int, holds: bool) -> None:
+    raft = scene.start(FakeRaft("n1", terms=[1, 1, 1]))
+    scene.append(raft, 1, durable=False)
     scene.rules.on_send("n1", "n2", summarize(AppendAccepted(1, match)))
     assert scene.broken == ([] if holds else ["entries-are-durable-first"])
 
@@ -237,20 +237,20 @@ def test_an_entry_is_durable_before_it_is_said_to_be_held(scene: Scene, match: i
 @pytest.fixture
 def led(scene: Scene) -> Scene:
     """n1 leads term 4; its log's terms are 1, 3 and 4."""
-    scene.elect(scene.start(Made("n1", 4, terms=[1, 3])), "n2", "n3")
+    scene.elect(scene.start(FakeRaft("n1", 4, terms=[1, 3])), "n2", "n3")
     return scene
 
 
 @pytest.mark.parametrize(("terms", "holds"), [([1, 3], True), ([1, 2], False), ([1, 2, 2], False)])
-def test_a_follower_appends_behind_the_leaders_previous_entry(led: Scene, terms: list[int], holds: bool) -> None:
-    follower = led.start(Made("n2", 4, terms=terms))
+def test_append_needs_a_matching_previous_entry(led: Scene, terms: list[int], holds: bool) -> None:
+    follower = led.start(FakeRaft("n2", 4, terms=terms))
     led.follow(follower, "n1", AppendEntries(4, 2, 3, 0, (entry(3, 4),)), 3, entry(3, 4))
     assert led.broken == ([] if holds else ["previous-entries-match"])
 
 
 @pytest.mark.parametrize(("terms", "holds"), [([1, 3], True), ([1, 2], False), ([1, 3, 3], False), ([1] * 5, False)])
-def test_what_a_follower_accepts_is_its_leaders_log(led: Scene, terms: list[int], holds: bool) -> None:
-    follower = led.start(Made("n2", 4, terms=terms))
+def test_acknowledged_log_matches_the_leader(led: Scene, terms: list[int], holds: bool) -> None:
+    follower = led.start(FakeRaft("n2", 4, terms=terms))
     led.follow(follower, "n1", Heartbeat(4, 0, 1), len(terms))
     assert led.broken == ([] if holds else ["matches-are-true"])
 
@@ -264,7 +264,7 @@ def test_what_a_follower_accepts_is_its_leaders_log(led: Scene, terms: list[int]
     ],
 )
 def test_only_what_conflicts_is_removed(led: Scene, stored: tuple[Entry, ...], left: list[int], holds: bool) -> None:
-    follower = led.start(Made("n2", 4, terms=[1, 2, 2]))
+    follower = led.start(FakeRaft("n2", 4, terms=[1, 2, 2]))
     follower.terms = left
     led.ready(follower, *stored)
     assert (led.broken == []) == holds
@@ -273,7 +273,7 @@ def test_only_what_conflicts_is_removed(led: Scene, stored: tuple[Entry, ...], l
 
 @pytest.mark.parametrize(("term", "holds"), [(3, True), (2, False)])
 def test_a_log_stays_only_if_it_has_the_snapshots_last_entry(led: Scene, term: int, holds: bool) -> None:
-    follower = led.start(Made("n2", 4, terms=[1, term, term]))
+    follower = led.start(FakeRaft("n2", 4, terms=[1, term, term]))
     led.follow(follower, "n1", InstallSnapshot(4, 2, 3, FIVE, 0, b"", True), 2)
     assert led.broken == ([] if holds else ["snapshots-replace-other-logs"])
 
@@ -286,10 +286,8 @@ def test_a_log_stays_only_if_it_has_the_snapshots_last_entry(led: Scene, term: i
         ([1, 3, 3], (), False),
     ],
 )
-def test_a_log_that_is_replaced_is_stored_anew(
-    scene: Scene, log: list[int], stored: tuple[Entry, ...], holds: bool
-) -> None:
-    follower = scene.start(Made("n2", 4, terms=[1, 2, 2]))
+def test_overwritten_entries_are_stored(scene: Scene, log: list[int], stored: tuple[Entry, ...], holds: bool) -> None:
+    follower = scene.start(FakeRaft("n2", 4, terms=[1, 2, 2]))
     follower.terms = log
     scene.ready(follower, *stored)
     assert scene.broken == ([] if holds else ["entries-are-durable-first"])
@@ -297,7 +295,7 @@ def test_a_log_that_is_replaced_is_stored_anew(
 
 @pytest.mark.parametrize(("accepted", "holds"), [(2, True), (1, False), (0, False)])
 def test_a_follower_commits_what_it_has_accepted(led: Scene, accepted: int, holds: bool) -> None:
-    follower = led.start(Made("n2", 4, terms=[1, 3], leader="n1"))
+    follower = led.start(FakeRaft("n2", 4, terms=[1, 3], leader="n1"))
     if accepted:
         led.follow(follower, "n1", AppendEntries(4, accepted, [0, 1, 3][accepted], 0, ()), accepted)
     follower.commit = 2
@@ -305,10 +303,10 @@ def test_a_follower_commits_what_it_has_accepted(led: Scene, accepted: int, hold
     assert led.broken == ([] if holds else ["commits-follow-the-match"])
 
 
-def test_what_it_accepted_before_it_was_replaced_does_not_count(led: Scene) -> None:
-    led.follow(led.start(Made("n2", 4, terms=[1, 3])), "n1", AppendEntries(4, 2, 3, 0, ()), 2)
+def test_replacement_discards_acknowledgements(led: Scene) -> None:
+    led.follow(led.start(FakeRaft("n2", 4, terms=[1, 3])), "n1", AppendEntries(4, 2, 3, 0, ()), 2)
     led.rules.on_replace("n2")
-    follower = led.start(Made("n2", 4, terms=[1, 3]))
+    follower = led.start(FakeRaft("n2", 4, terms=[1, 3]))
     follower.commit = 2
     led.ready(follower)
     assert led.broken == ["commits-follow-the-match"]
@@ -316,8 +314,8 @@ def test_what_it_accepted_before_it_was_replaced_does_not_count(led: Scene) -> N
 
 @pytest.mark.parametrize(("commit", "holds"), [(2, True), (1, False)])
 def test_only_what_is_committed_is_applied(scene: Scene, commit: int, holds: bool) -> None:
-    made = scene.start(Made("n1", terms=[1, 1], commit=commit))
-    scene.ready(made, committed=[entry(1, 1), entry(2, 1)])
+    raft = scene.start(FakeRaft("n1", terms=[1, 1], commit=commit))
+    scene.ready(raft, committed=[entry(1, 1), entry(2, 1)])
     assert scene.broken == ([] if holds else ["only-committed-is-applied"])
 
 
@@ -325,7 +323,7 @@ def test_only_what_is_committed_is_applied(scene: Scene, commit: int, holds: boo
 def test_a_snapshot_may_take_the_place_of_a_log_that_was_not_committed(scene: Scene, log: list[int]) -> None:
     """And may not be durable yet when the node ends. (Found by the seeds 766788830 of 60 s, where the log was longer,
     and 3000607, where it ended at the same index.)"""
-    follower = scene.start(Made("n2", terms=log))
+    follower = scene.start(FakeRaft("n2", terms=log))
     scene.rules.on_send("n2", "n1", summarize(AppendAccepted(2, len(log))))
     follower.terms = [1, 1, 3]
     scene.ready(follower, durable=False, snapshot=Snapshot(3, 3, FIVE, b""))
@@ -351,30 +349,30 @@ def test_a_snapshot_may_take_the_place_of_a_log_that_was_not_committed(scene: Sc
     ],
 )
 def test_a_durable_log_is_there_after_a_restart(scene: Scene, recovered: list[int], holds: bool) -> None:
-    made = scene.start(Made("n1", terms=[1, 2]))
-    scene.append(made, 2, 3)
-    made.terms = [1, 2, 4]
-    scene.ready(made, entry(3, 4), durable=False)
-    made.terms = recovered
-    scene.start(made)
+    raft = scene.start(FakeRaft("n1", terms=[1, 2]))
+    scene.append(raft, 2, 3)
+    raft.terms = [1, 2, 4]
+    scene.ready(raft, entry(3, 4), durable=False)
+    raft.terms = recovered
+    scene.start(raft)
     assert scene.broken == ([] if holds else ["what-is-durable-stays"])
 
 
 @pytest.mark.parametrize(("recovered", "holds"), [([1, 1, 9], True), ([1, 1, 9, 9], True), ([1, 1, 9, 6], False)])
-def test_what_a_snapshot_has_replaced_stays_away(scene: Scene, recovered: list[int], holds: bool) -> None:
+def test_entries_replaced_by_a_snapshot_stay_gone(scene: Scene, recovered: list[int], holds: bool) -> None:
     """Also if the snapshot was still being written when the node ended. (Found by the seed 8 with the bug
     revive-cut-entries.)"""
-    made = scene.start(Made("n1", terms=[1, 1, 6, 6]))
-    made.terms = [1, 1, 9]
-    scene.ready(made, durable=False, snapshot=Snapshot(3, 9, FIVE, b""))
-    made.terms, made.first_index = recovered, 4
-    scene.start(made)
+    raft = scene.start(FakeRaft("n1", terms=[1, 1, 6, 6]))
+    raft.terms = [1, 1, 9]
+    scene.ready(raft, durable=False, snapshot=Snapshot(3, 9, FIVE, b""))
+    raft.terms, raft.first_index = recovered, 4
+    scene.start(raft)
     assert scene.broken == ([] if holds else ["what-is-durable-stays"])
 
 
 @pytest.mark.parametrize(("term", "holds"), [(2, True), (3, False)])
 def test_a_log_that_has_the_snapshots_last_entry_keeps_what_follows(led: Scene, term: int, holds: bool) -> None:
-    follower = led.start(Made("n2", 4, terms=[1, term, term]))
+    follower = led.start(FakeRaft("n2", 4, terms=[1, term, term]))
     follower.terms = [1, 3]
     led.ready(follower, snapshot=Snapshot(2, 3, FIVE, b""))
     assert led.broken == ([] if holds else ["logs-outlive-snapshots"])
@@ -391,8 +389,8 @@ def test_a_log_that_has_the_snapshots_last_entry_keeps_what_follows(led: Scene, 
         (("n2", "n3"), 2, ["own-term-is-counted"]),  # figure 8
     ],
 )
-def test_what_is_committed_by_counting(led: Scene, accepting: tuple[str, ...], index: int, broken: list[str]) -> None:
-    leader = cast(Made, led.rules._nodes["n1"].raft)
+def test_commit_by_counting_replicas(led: Scene, accepting: tuple[str, ...], index: int, broken: list[str]) -> None:
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in accepting:
         led.hear(leader, name, AppendAccepted(4, 3))
     leader.commit = index
@@ -401,8 +399,8 @@ def test_what_is_committed_by_counting(led: Scene, accepting: tuple[str, ...], i
 
 
 @pytest.mark.parametrize("answer", [AppendAccepted(3, 3), AppendAccepted(4, 2)])
-def test_what_was_said_in_another_term_or_of_less_does_not_count(led: Scene, answer: AppendAccepted) -> None:
-    leader = cast(Made, led.rules._nodes["n1"].raft)
+def test_stale_acknowledgements_do_not_count(led: Scene, answer: AppendAccepted) -> None:
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, answer)
     leader.commit = 3
@@ -411,7 +409,7 @@ def test_what_was_said_in_another_term_or_of_less_does_not_count(led: Scene, ans
 
 
 def test_a_leader_counts_itself_when_its_own_entry_is_durable(led: Scene) -> None:
-    leader = cast(Made, led.rules._nodes["n1"].raft)
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     led.append(leader, 4, durable=False)
     for name in ("n2", "n3"):
         led.hear(leader, name, AppendAccepted(4, 4))
@@ -423,7 +421,7 @@ def test_a_leader_counts_itself_when_its_own_entry_is_durable(led: Scene) -> Non
 @pytest.mark.parametrize("learners", [frozenset({"n4", "n5"}), frozenset[str]()])
 def test_only_voters_count(scene: Scene, learners: frozenset[str]) -> None:
     configuration = Configuration(THREE.voters, frozenset(), learners)
-    leader = scene.elect(scene.start(Made("n1", 4, configuration=configuration)), "n2", "n3")
+    leader = scene.elect(scene.start(FakeRaft("n1", 4, configuration=configuration)), "n2", "n3")
     for name in ("n4", "n5"):
         scene.hear(leader, name, AppendAccepted(4, 1))
     leader.commit = 1
@@ -432,8 +430,8 @@ def test_only_voters_count(scene: Scene, learners: frozenset[str]) -> None:
     assert ("n4, a learner" if learners else "n4, a non-member") in scene.texts[0]
 
 
-def test_what_is_committed_before_the_membership_changes_is_counted_by_the_old_one(scene: Scene) -> None:
-    leader = scene.elect(scene.start(Made("n1", 4, terms=[1], configuration=THREE)), "n2")
+def test_commit_may_use_the_previous_configuration(scene: Scene) -> None:
+    leader = scene.elect(scene.start(FakeRaft("n1", 4, terms=[1], configuration=THREE)), "n2")
     scene.hear(leader, "n2", AppendAccepted(4, 2))
     leader.commit, leader.configuration = 2, FIVE
     scene.ready(leader)
@@ -459,7 +457,7 @@ JOINT = Configuration(FIVE.voters, THREE.voters)
 def test_changes_of_the_membership(
     scene: Scene, before: Configuration, committed: bool, after: Configuration, broken: list[str]
 ) -> None:
-    leader = scene.elect(scene.start(Made("n1", 4, configuration=THREE)), "n2", "n3")
+    leader = scene.elect(scene.start(FakeRaft("n1", 4, configuration=THREE)), "n2", "n3")
     leader.terms.append(4)
     leader.configuration = before
     scene.ready(leader, entry(2, 4, before))
@@ -474,7 +472,7 @@ def test_changes_of_the_membership(
 
 
 def test_the_newest_configuration_in_the_log_counts(scene: Scene) -> None:
-    follower = scene.start(Made("n2", 4, configuration=THREE))
+    follower = scene.start(FakeRaft("n2", 4, configuration=THREE))
     follower.terms, follower.configuration = [4], JOINT
     scene.ready(follower, entry(1, 4, JOINT))
     follower.terms, follower.configuration = [5], THREE
@@ -487,7 +485,7 @@ def test_the_newest_configuration_in_the_log_counts(scene: Scene) -> None:
 
 @pytest.mark.parametrize(("members", "holds"), [(THREE, True), (JOINT, False)])
 def test_a_snapshot_takes_the_members_of_the_log_away(scene: Scene, members: Configuration, holds: bool) -> None:
-    follower = scene.start(Made("n2", 4, configuration=THREE))
+    follower = scene.start(FakeRaft("n2", 4, configuration=THREE))
     follower.terms, follower.configuration = [4, 4, 4], JOINT
     scene.ready(follower, entry(1, 4), entry(2, 4), entry(3, 4, JOINT))
     follower.terms, follower.configuration = [5, 5], members
@@ -497,7 +495,7 @@ def test_a_snapshot_takes_the_members_of_the_log_away(scene: Scene, members: Con
 
 @pytest.mark.parametrize(("named", "holds"), [(THREE, False), (JOINT, True), (FIVE, False)])
 def test_a_snapshot_names_the_members_at_its_end(scene: Scene, named: Configuration, holds: bool) -> None:
-    follower = scene.start(Made("n2", 4, configuration=THREE))
+    follower = scene.start(FakeRaft("n2", 4, configuration=THREE))
     follower.terms, follower.configuration = [4, 4, 4], FIVE
     scene.ready(follower, entry(1, 4, JOINT), entry(2, 4), entry(3, 4, FIVE))
     scene.rules.on_snapshot(cast(Raft, follower), Snapshot(2, 4, named, b""))
@@ -510,7 +508,7 @@ def test_a_snapshot_names_the_members_at_its_end(scene: Scene, named: Configurat
 @pytest.mark.parametrize(("index", "holds"), [(3, True), (2, False), (None, True)])
 def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool) -> None:
     scene = Scene([None] * 3)
-    follower = scene.start(Made("n2", 4))
+    follower = scene.start(FakeRaft("n2", 4))
     scene.rules.on_read(cast(Raft, follower), 7)
     scene.ready(follower, reads=[ReadState(7, index)])
     assert scene.broken == ([] if holds else ["reads-see-what-is-committed"])
@@ -528,7 +526,7 @@ def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool
 @pytest.mark.parametrize("asker", ["n1", "n4"])
 def test_reads(led: Scene, index: int, answers: tuple[str, ...], broken: list[str], asker: str) -> None:
     """Answers that came before the read confirm nothing."""
-    leader = cast(Made, led.rules._nodes["n1"].raft)
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, HeartbeatResponse(4, 1))
     if asker == "n1":
@@ -546,7 +544,7 @@ def test_reads(led: Scene, index: int, answers: tuple[str, ...], broken: list[st
 
 @pytest.mark.parametrize(("now", "wall", "holds"), [(0.99, 0.99, True), (1.1, 1.1, False), (1.1, 0.1, False)])
 def test_leases_end_in_time(led: Scene, now: float, wall: float, holds: bool) -> None:
-    leader = cast(Made, led.rules._nodes["n1"].raft)
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, HeartbeatResponse(4, 1))
     assert led.rules.lease_ends("n1") == 1.0
@@ -556,7 +554,7 @@ def test_leases_end_in_time(led: Scene, now: float, wall: float, holds: bool) ->
 
 
 def test_a_lease_ends_with_a_transfer(led: Scene) -> None:
-    leader = cast(Made, led.rules._nodes["n1"].raft)
+    leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
         led.hear(leader, name, HeartbeatResponse(4, 1))
     led.rules.on_send("n1", "n2", summarize(TimeoutNow(4)))
@@ -579,7 +577,7 @@ def test_a_voter_keeps_a_lease_that_it_has_confirmed_also_after_a_restart(
     scene: Scene, request_: RequestVote, answer: Message | None, now: float, round_: int
 ) -> None:
     """`round_`: 0 confirms nothing."""
-    voter = scene.start(Made("n2", 4))
+    voter = scene.start(FakeRaft("n2", 4))
     scene.hear(voter, "n1", Heartbeat(4, 0, round_))
     scene.rules.on_send("n2", "n1", summarize(HeartbeatResponse(4, round_)))
     scene.start(voter)

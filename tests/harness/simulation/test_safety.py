@@ -1,5 +1,4 @@
-"""The five properties of the Raft paper (figure 3), each broken on purpose: seen at the step that breaks it. What is
-right is let pass."""
+"""Violations of Raft's five safety properties are detected at the step that causes them."""
 
 from __future__ import annotations
 
@@ -123,9 +122,7 @@ def test_a_vote_in_a_term_that_was_left(checked: Checked) -> None:
 @pytest.mark.parametrize(
     ("term", "vote", "knows"), [(5, "n1", True), (6, None, True), (5, None, False), (5, "n2", False), (4, "n1", False)]
 )
-def test_what_a_node_knows_of_its_vote_after_a_restart(
-    checked: Checked, term: int, vote: str | None, knows: bool
-) -> None:
+def test_vote_survives_restart(checked: Checked, term: int, vote: str | None, knows: bool) -> None:
     checked.safety.on_send("n3", "n1", VoteResponse(5, True))
     again = cast(Raft, Log("n3", term=term, vote=vote))
     if knows:
@@ -180,7 +177,7 @@ def test_logs_that_agree_on_an_entry_and_differ(checked: Checked, log: list[int]
     checked.violated(Log("n2", *log), ready(other), "n2 stores a different entry 2 of term 2 than other nodes")
 
 
-def test_what_comes_before_an_entry_is_learnt_later(checked: Checked) -> None:
+def test_previous_term_is_learned_later(checked: Checked) -> None:
     """The first one to store it has compacted its log up to there."""
     behind_snapshot = Log("n1", 1, 2)
     behind_snapshot.term_at = lambda index: None  # type: ignore[method-assign]
@@ -263,7 +260,7 @@ def test_snapshots_are_of_the_committed_log(checked: Checked, index: int, term: 
 # In a cluster
 
 
-def test_only_the_first_violation_is_told(checked: Checked) -> None:
+def test_only_the_first_violation_is_reported(checked: Checked) -> None:
     checked.violated(Log("n1", 1, 1), ready(committed=(entry(2, 1),)), "n1 commits")
     with pytest.raises(Violation):
         checked.sees(Log("n1", 1, 1), ready(committed=(entry(3, 1),)))
@@ -271,7 +268,7 @@ def test_only_the_first_violation_is_told(checked: Checked) -> None:
     assert checked.safety.violation.details["index"] == 2
 
 
-def test_a_violation_ends_the_world_and_is_no_failure_of_the_node() -> None:
+def test_violation_halts_the_run_without_crashing_the_node() -> None:
     cluster = started()
     machine = lead(cluster)
 
@@ -288,7 +285,7 @@ def test_a_violation_ends_the_world_and_is_no_failure_of_the_node() -> None:
     assert "CRITICAL" not in "".join(machine.log)
 
 
-def test_a_cluster_that_lives_breaks_nothing() -> None:
+def test_correct_cluster_has_no_violation() -> None:
     cluster = started()
     for _ in range(3):
         lead(cluster).kill()

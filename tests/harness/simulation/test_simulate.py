@@ -20,7 +20,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.exploring.trial import judge_simulated
 from raftstorm.harness.run.checking.stored_run import simulation_result
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
-from raftstorm.harness.simulation.machine import _CARRY_OUT, Machine
+from raftstorm.harness.simulation.machine import _EXECUTORS, Machine
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.driver.effects import Reply, Send
@@ -109,13 +109,13 @@ Refuses = Callable[[Machine, Any], bool]
 
 def refuse(monkeypatch: pytest.MonkeyPatch, effect: type, refuses: Refuses) -> None:
     """Machines leave such effects undone where `refuses(machine, effect)`: a mistake of which nobody else knows."""
-    act = _CARRY_OUT[effect]
+    act = _EXECUTORS[effect.__name__]
 
     def picky(machine: Machine, node: Any, wanted: Any) -> None:
         if not refuses(machine, wanted):
             act(machine, node, wanted)
 
-    monkeypatch.setitem(_CARRY_OUT, effect, picky)
+    monkeypatch.setitem(_EXECUTORS, effect.__name__, picky)
 
 
 def liveness(seed: int = 3) -> list[str]:
@@ -147,7 +147,7 @@ def test_final_reads_that_nobody_answers(monkeypatch: pytest.MonkeyPatch) -> Non
     assert text == "no final read was answered, with all faults lifted and a leader elected"
 
 
-def test_terms_that_change_in_peace(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_terms_that_change_without_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     peaceful = simulate(read_plan(FEW | {"seed": 3, "time-limit": 2.0, "nemesis": "none"}))
     assert peaceful.findings == []
     begins = peaceful.phases[-1]["begin"]
@@ -201,14 +201,14 @@ def test_the_seed_decides_everything() -> None:
     assert first[0] != first[1]
 
 
-def test_the_same_in_other_processes_that_hash_otherwise() -> None:
+def test_determinism_across_hash_seeds() -> None:
     first = own_digests()
     for seed in ("1", "2"):
         assert digests(sys.executable, PYTHONHASHSEED=seed) == first
 
 
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
-def test_the_same_under_another_python(version: str) -> None:
+def test_determinism_across_python_versions(version: str) -> None:
     """RAFTSTORM_PYTHONS: folders of interpreters that have what raftstorm needs, separated as in PATH."""
     if sys.version_info[:2] == tuple(map(int, version.split("."))):
         pytest.skip("it is this one")

@@ -1,4 +1,4 @@
-"""Situations in which a rule of Raft matters: each story has its situation, and without one thing has it not."""
+"""Each situation is detected in its scenario, and not when one ingredient is missing."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 
 from benchmarks.situations.onlooker import Situations
 from benchmarks.situations.rules import RULES
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.node_image.raft import Raft, Role
@@ -287,7 +288,7 @@ def only_the_new_members_elect(scene: Scene, matters: bool) -> None:
 @pytest.mark.parametrize("matters", [True, False])
 @pytest.mark.parametrize("rule", ["learners", "removed"])
 @pytest.mark.parametrize("leads", [True, False])
-def test_who_has_no_vote_would_make_a_majority(rule: str, leads: bool, matters: bool) -> None:
+def test_non_voters_would_complete_a_majority(rule: str, leads: bool, matters: bool) -> None:
     """Of the three voters one is alone with the two others. It leads, or wants to."""
     scene = Scene()
     first, second, *strangers = scene.others
@@ -378,5 +379,6 @@ def test_a_situation(rule: str, matters: bool) -> None:
     assert (rule in STORIES[rule](matters).met) == matters
 
 
-def test_all_that_is_told_stands_in_the_table() -> None:
+def test_situations_refer_to_the_catalogue() -> None:
     assert STORIES.keys() <= RULES.keys()
+    assert {invariant for invariant, _ in RULES.values()} <= INVARIANTS.keys()

@@ -1,4 +1,4 @@
-"""What a run draws."""
+"""The random choices of swarm runs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KINDS = load_kinds(build_experiment({"cluster": "sim"}).nemesis)
 SEEDS = range(300)
 
 
-def test_a_part_of_the_kinds_and_of_their_variants() -> None:
+def test_swarm_picks_subsets() -> None:
     drawn = [swarm.some_kinds(Random(seed), KINDS) for seed in SEEDS]
     assert {len(kinds) for kinds in drawn} == set(range(1, len(KINDS) + 1))
     for name, kind in KINDS.items():
@@ -53,11 +53,11 @@ def test_a_kind_with_some_variants_is_the_kind_otherwise() -> None:
         assert some.exact(details, view).targets == planned.targets
 
 
-def test_no_kinds_of_none() -> None:
+def test_empty_fault_set() -> None:
     assert swarm.some_kinds(Random(1), {}) == {}
 
 
-def test_nodes_are_alike_but_for_their_name_and_fit() -> None:
+def test_nodes_share_valid_settings() -> None:
     drawn = [swarm.configurations(Random(seed), NAMES, None) for seed in SEEDS]
     for configs in drawn:
         assert list(configs) == [config.node for config in configs.values()] == NAMES
@@ -69,7 +69,7 @@ def test_nodes_are_alike_but_for_their_name_and_fit() -> None:
 
 
 @pytest.mark.parametrize("theme", [None, RETURN])
-def test_clocks_run_apart_less_than_leases_allow(theme: Theme | None) -> None:
+def test_drift_stays_within_the_lease_margin(theme: Theme | None) -> None:
     for seed in SEEDS:
         drawn = swarm.oscillators(Random(seed), NAMES, theme=theme)
         rates = [oscillator.rate for oscillator in drawn.values()]
@@ -79,13 +79,13 @@ def test_clocks_run_apart_less_than_leases_allow(theme: Theme | None) -> None:
         assert theme is None or rates.count(min(rates)) == 1
 
 
-def test_clocks_run_as_was_asked_for() -> None:
+def test_explicit_drift() -> None:
     drawn = swarm.oscillators(Random(1), NAMES, 20)
     assert {oscillator.rate for oscillator in drawn.values()} == {0.8, 1.2}
 
 
 @pytest.mark.parametrize("swarmed", [True, False])
-def test_who_draws(swarmed: bool) -> None:
+def test_when_swarm_is_enabled(swarmed: bool) -> None:
     """Where all kinds were asked for, or --swarm says so."""
     assert build_experiment({"cluster": "sim", "swarm": swarmed}).swarm is swarmed
     assert build_experiment({"cluster": "sim"}).swarm
@@ -97,7 +97,7 @@ def test_who_draws(swarmed: bool) -> None:
 @pytest.mark.parametrize(
     ("asked", "drawn"), [({"concurrency": "2n"}, {"2n"}), ({}, {"2n", "6n"})], ids=["asked for", "drawn"]
 )
-def test_how_many_clients_there_are_is_drawn_where_nobody_says_it(asked: dict[str, str], drawn: set[str]) -> None:
+def test_default_concurrency_is_random(asked: dict[str, str], drawn: set[str]) -> None:
     """Not even where the usual number was asked for."""
     options = {"cluster": "sim", "nodes": 3, "time-limit": 1.0, "rate": 10.0, "workload": "register"}
     options |= {"swarm": True, **asked}

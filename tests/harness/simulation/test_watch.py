@@ -1,4 +1,4 @@
-"""Liveness that is watched while faults are in force: what breaks it is found, and nothing else."""
+"""Liveness checks under faults find real violations and raise no false alarms."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_leader_that_is_cut_off(bug: str | None) -> None:
     assert all(text.startswith(f"{name} has led term ") for text in found)
 
 
-def test_one_that_is_deaf_is_cut_off_too() -> None:
+def test_leader_with_inbound_links_cut() -> None:
     """What it says is heard, so nobody else is elected."""
     cluster = started(3, bug="lead-without-quorum")
     found = watched(cluster)
@@ -123,7 +123,7 @@ def test_somebody_is_elected_where_nothing_is_wrong(bug: str | None) -> None:
     assert all(text.startswith("nobody has been elected for ") for text in found)
 
 
-def test_without_calm_nobody_need_be_elected() -> None:
+def test_no_election_is_required_without_a_majority() -> None:
     cluster = started(5)
     found = watched(cluster)
     for name in cluster.names[:3]:
@@ -162,7 +162,7 @@ def test_a_leader_that_hands_over_was_not_deposed() -> None:
     assert found == []
 
 
-def test_who_was_handed_over_to_may_lose_its_vote_in_the_same_moment() -> None:
+def test_transfer_target_may_be_removed_concurrently() -> None:
     """It stands for election because the leader wanted it to (found by seed 766788841 of 60 s)."""
     cluster = started(5, election_timeout_s=0.15, heartbeat_interval_s=0.03)
     found = watched(cluster)
@@ -183,7 +183,7 @@ def test_who_was_handed_over_to_may_lose_its_vote_in_the_same_moment() -> None:
 
 
 @pytest.mark.parametrize("bug", [None, "never-send-snapshot"])
-def test_who_is_behind_gets_a_snapshot(bug: str | None) -> None:
+def test_lagging_follower_gets_a_snapshot(bug: str | None) -> None:
     cluster = started(3, bug=bug, snapshot_every_entries=4, trailing_entries=1)
     found = watched(cluster)
     away = follower(cluster)
@@ -199,7 +199,7 @@ def test_who_is_behind_gets_a_snapshot(bug: str | None) -> None:
 
 
 @pytest.mark.parametrize("bug", [None, "lease-ignores-drift", "wall-clock-lease"])
-def test_a_lease_is_over_when_it_has_to_be_though_nobody_reads(bug: str | None) -> None:
+def test_lease_expiry_is_probed_without_reads(bug: str | None) -> None:
     cluster = started(3, bug=bug)
     noticed: list[str] = []
     cluster.safety.notice = lambda broken: noticed.append(broken.rule)

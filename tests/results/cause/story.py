@@ -1,4 +1,4 @@
-"""Small runs, written down as a table: what clients did, which faults there were, and what the nodes' traces say."""
+"""Builders for small runs: operations, faults and node traces."""
 
 from __future__ import annotations
 

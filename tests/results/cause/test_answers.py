@@ -1,4 +1,4 @@
-"""Answers that do not fit what a node did, and commands that did the wrong thing."""
+"""Causes that involve premature responses and wrongly executed commands."""
 
 from __future__ import annotations
 

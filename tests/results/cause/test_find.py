@@ -1,4 +1,4 @@
-"""From contradictions to causes, and how verdict.json keeps them."""
+"""Grouping anomalies by cause, and storing causes in verdict.json."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def judged(*anomalies: dict[str, Any], verdict: str = "invalid") -> dict[str, An
     return {"verdict": verdict, "anomalies": [*anomalies]}
 
 
-def test_what_has_one_cause_is_told_once_by_the_clearest(evidence: Evidence) -> None:
+def test_anomalies_are_grouped_by_cause(evidence: Evidence) -> None:
     found = looked_for(judged(BEHIND, VOTE, STALE, {"kind": "odd"}), evidence)
     assert [(cause.rule, cause.anomalies) for cause in found] == [
         ("votes-are-kept", (1,)),
@@ -44,7 +44,7 @@ def test_what_has_one_cause_is_told_once_by_the_clearest(evidence: Evidence) -> 
     assert [cause.text for cause in found][:2] == ["n4 has forgotten its vote", WHY]
 
 
-def test_verdict_json_begins_with_it_and_it_comes_back(evidence: Evidence) -> None:
+def test_causes_round_trip_through_verdict_json(evidence: Evidence) -> None:
     kept = msgspec.json.decode(msgspec.json.encode(with_causes({"seed": 1, **judged(STALE)}, evidence)))
     assert [*kept][:3] == ["verdict", "cause", "other_causes"]
     assert kept["cause"]["text"] == WHY
@@ -52,13 +52,13 @@ def test_verdict_json_begins_with_it_and_it_comes_back(evidence: Evidence) -> No
     assert f"Why: {WHY}" in summary(kept, width=200)
 
 
-def test_only_an_invalid_run_has_one(evidence: Evidence) -> None:
+def test_only_invalid_runs_have_causes(evidence: Evidence) -> None:
     kept = with_causes(judged(verdict="valid"), evidence)
     assert (kept["cause"], kept["other_causes"], stored(kept)) == (None, [], [])
 
 
 @pytest.mark.parametrize("verdict", [{}, {"cause": 7}, {"cause": {"text": 7}}, {"cause": None, "other_causes": [{}]}])
-def test_what_others_wrote_is_looked_for_anew(verdict: dict[str, Any]) -> None:
+def test_unreadable_causes_are_recomputed(verdict: dict[str, Any]) -> None:
     assert stored(verdict) is None
     summary(verdict)
 
@@ -81,7 +81,7 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
         if name.isupper() and isinstance(value, str) and "-" in value
     }
     assert named | {*PROPERTIES.values()} <= {*INVARIANTS}
-    manual = manual_page("invariants").read_text()
+    manual = manual_page("invariants.md").read_text()
     for rule, (text, source, requires) in INVARIANTS.items():
         assert f"| `{rule}` | {text} | {source} | {', '.join(sorted(requires))} |" in manual
 
@@ -95,7 +95,7 @@ def test_what_the_simulator_saw_comes_first(evidence: Evidence) -> None:
     ("kind", "rules"),
     [("stale-read", ["reads-are-confirmed"]), ("odd", ["reads-are-confirmed", ""])],
 )
-def test_contradictions_of_one_kind_share_a_cause(kind: str, rules: list[str], evidence: Evidence) -> None:
+def test_anomalies_of_one_kind_share_a_cause(kind: str, rules: list[str], evidence: Evidence) -> None:
     found = looked_for(judged(STALE, {"kind": kind, "operations": []}), evidence)
     assert [cause.rule for cause in found] == rules
 
@@ -107,7 +107,7 @@ def test_wrong_states_explain_the_rest() -> None:
     assert [(cause.rule, cause.anomalies) for cause in found] == [("answers-wait-for-commit", (1, 0))]
 
 
-def test_what_is_not_known_is_said_with_what_was_broken_then() -> None:
+def test_unknown_cause_lists_active_faults() -> None:
     cut = story([done(100, 120, "read", 7, index=12), isolated("n1", 40, None)], {"n1": [was(0, "follower", 1, 9)]})
     text = "not known: the nodes' traces do not tell. n1, which answered last, was cut off since 0.0 s"
     assert looked_for(judged({"kind": "odd", "operations": [2]}), cut)[0].text == text
@@ -116,6 +116,6 @@ def test_what_is_not_known_is_said_with_what_was_broken_then() -> None:
     assert looked_for(judged({"kind": "odd"}), alone)[0].text == text
 
 
-def test_a_cause_that_is_the_finding_itself_is_told_once() -> None:
+def test_cause_does_not_repeat_its_finding() -> None:
     kept = with_causes(judged(VOTE), Evidence.of(History([])))
     assert summary(kept, width=200).count("n4 has forgotten its vote") == 1

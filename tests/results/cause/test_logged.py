@@ -1,4 +1,4 @@
-"""Logs of systems without traces: the trouble that was told when a contradiction arose."""
+"""Quoting the logs of systems without traces."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def why(log: str, *others: list[Event], **options: str) -> str:
     ],
     ids=["etcd", "nats", "python"],
 )
-def test_the_last_trouble_before_the_answer_is_told(line: str) -> None:
+def test_last_warning_before_the_response_is_quoted(line: str) -> None:
     later, fine = line.replace(":21", ":23").replace("slow", "full"), line.replace("warn", "info").replace("WRN", "INF")
     log = "\n".join([line.replace(":21", ":19"), line, fine.replace("ERROR", "INFO").replace("slow", "fine"), later])
     assert why(log).endswith(". n1 logged then: disk is slow")
@@ -40,5 +40,5 @@ def test_the_last_trouble_before_the_answer_is_told(line: str) -> None:
 
 
 @pytest.mark.parametrize("log", ["", "\x00", "2023-99-99 99:99:99 ERROR x", '{"level":"warn"', "ERROR"])
-def test_odd_logs_say_nothing(log: str) -> None:
+def test_unrecognized_logs_are_ignored(log: str) -> None:
     assert "logged" not in why(log)

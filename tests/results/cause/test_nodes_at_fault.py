@@ -1,4 +1,4 @@
-"""What went wrong in the nodes, whoever noticed: entries that were lost, and leaders that should not have been."""
+"""Causes that involve lost entries and invalid elections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Why a read that asked the leader missed something."""
+"""Causes of stale linearizable and lease reads."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ def said(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
     return (told[0].rule, told[0].text) if told else None
 
 
-def test_a_deposed_leader_is_told_with_its_term_and_the_newer_one() -> None:
+def test_deposed_leader_cause_names_both_terms() -> None:
     evidence = story([WRITE, READ, isolated("n1", 40, None)], {"n1": OLD, "n2": NEW})
     text = "n1, cut off since 0.0 s, still answered as the leader of term 4 while n2 led term 5"
     assert said(deposed_leader, evidence) == ("reads-are-confirmed", text)
 
 
-def test_a_partition_that_was_lifted_is_not_told() -> None:
+def test_healed_partition_is_not_mentioned() -> None:
     evidence = story([WRITE, READ, isolated("n1", 40, 150)], {"n1": OLD, "n2": NEW})
     told = said(deposed_leader, evidence)
     assert told is not None
@@ -67,7 +67,7 @@ def test_a_new_leader_may_not_know_what_is_committed(last: int, rule: str, how: 
 
 
 @pytest.mark.parametrize("unasked", [0, 3])
-def test_the_leader_s_own_account_tells_whether_it_asked_anybody(unasked: int) -> None:
+def test_trace_shows_unconfirmed_reads(unasked: int) -> None:
     elected = [*ELECTED[:2], ELECTED[2] | {"reads": {"nothing": unasked}}]
     told = said(new_leader, story([WRITE, READ], {"n1": elected, "n2": BEFORE}))
     text = "n1 answered a read 60 ms after it was elected, without asking anybody and before it knew 3 entries that"
@@ -85,7 +85,7 @@ def test_the_leader_s_own_account_tells_whether_it_asked_anybody(unasked: int) -
     ],
     ids=["no traces", "not of the node that answered", "it knew by then", "two leaders can have vouched for it"],
 )
-def test_nothing_is_said_where_the_traces_do_not_tell(traces: dict[str, Any]) -> None:
+def test_no_cause_without_conclusive_traces(traces: dict[str, Any]) -> None:
     evidence = story([WRITE, READ], traces)
     assert (said(deposed_leader, evidence), said(new_leader, evidence)) == (None, None)
 
@@ -100,7 +100,7 @@ def poll(time: int, node: str, role: str, term: int, leader: str | None) -> dict
 
 
 @pytest.mark.parametrize("term", [4, 5])
-def test_what_the_monitor_heard_is_enough_where_a_node_leads_before_and_after(term: int) -> None:
+def test_polled_statuses_can_prove_leadership(term: int) -> None:
     """As of etcd, which writes no traces."""
     old = [poll(50, "n1", "leader", 4, "n1"), poll(400, "n1", "leader" if term == 4 else "follower", term, None)]
     new = [poll(150, "n2", "leader", 5, "n2"), poll(450, "n2", "leader", 5, "n2")]

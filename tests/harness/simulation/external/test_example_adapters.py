@@ -6,11 +6,16 @@ import json
 import os
 import shutil
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.simulation.external.implementation import ExternalImplementation
+from raftstorm.harness.simulation.external.process import AdapterProcess
 from tests.command import command
+from tests.harness.simulation.small import follower, lead, pass_time, started
+from tests.harness.simulation.test_progress import ask
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
@@ -59,6 +64,25 @@ def test_etcd_raft_conforms() -> None:
 def test_sole_voter_with_synchronous_writes_survives_power_failures() -> None:
     options = ("--nodes", "1", "--nemesis", "power", "--nemesis-interval", "1", "--time-limit", "10", "--seed", "1")
     assert command("run", "--node-command", build_etcd_adapter(), *options, "--workload", "follower-reads") == 0
+
+
+def test_learner_that_caught_up_after_an_abandoned_change_is_promoted_in_an_idle_cluster() -> None:
+    with closing(ExternalImplementation(AdapterProcess(build_etcd_adapter()), ["n1", "n2", "n3"])) as implementation:
+        cluster = started(implementation=implementation)
+        pass_time(cluster, 1)
+        away = follower(cluster)
+        away.kill()
+        for voters in ([name for name in cluster.names if name != away.name], cluster.names):
+            ask(cluster, op="reconfigure", voters=voters)
+            pass_time(cluster, 4)
+        away.start()
+        pass_time(cluster, 1)
+        leader = lead(cluster).node
+        assert leader is not None
+        assert leader.raft.configuration.learners == {away.name}
+        ask(cluster, op="reconfigure", voters=cluster.names)
+        pass_time(cluster, 1)
+        assert leader.raft.configuration.voters == set(cluster.names)
 
 
 @pytest.mark.slow
