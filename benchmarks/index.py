@@ -1,7 +1,6 @@
-"""Measures building and querying the run index: python -m benchmarks.index [RUNS]
+"""Measures index queries relative to building the index: python -m benchmarks.index [RUNS]
 
-Building reads every run directory, so it is also the baseline for a query without an index. Times are CPU time, and the
-directories are in /dev/shm if it exists.
+Building reads every run directory. All figures are CPU time, with the runs in /dev/shm if it exists.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ def main() -> None:
         root = Path(folder)
         _write(root, count)
         with Index(root) as index:
-            made = _seconds(index.update)
-            print(f"made of {count:,} run folders: {made:.2f} s")
-            questions: dict[str, Callable[[], object]] = {
+            build_s = _seconds(index.update)
+            print(f"built from {count:,} run folders: {build_s:.2f} s")
+            queries: dict[str, Callable[[], object]] = {
                 "updated, nothing has changed": index.update,
                 "all runs": index.runs,
                 "the newest 100 invalid ones": lambda: index.runs(Filters(verdict="invalid"), newest=100),
@@ -38,9 +37,9 @@ def main() -> None:
                 "two letters": lambda: index.runs(Filters(text="41")),
                 "all failures": index.failures,
             }
-            for what, ask in questions.items():
-                took = min(_seconds(ask) for _ in range(5))
-                print(f"{what}: {took * 1000:.1f} ms, {took / made:.4f} of that")
+            for what, query in queries.items():
+                took = min(_seconds(query) for _ in range(5))
+                print(f"{what}: {took * 1000:.1f} ms, {took / build_s:.4f} of that")
 
 
 def _seconds(use: Callable[[], object]) -> float:
@@ -50,11 +49,11 @@ def _seconds(use: Callable[[], object]) -> float:
 
 
 def _write(root: Path, count: int) -> None:
-    chance = random.Random(1)
+    rng = random.Random(1)
     for number in range(count):
         folder = root / f"run-{number}"
         folder.mkdir()
-        day, fails = chance.randint(1, DAYS), chance.random() < FAILING
+        day, fails = rng.randint(1, DAYS), rng.random() < FAILING
         run = {
             "created": f"2026-12-{day:02}T03:00:00Z",
             "seed": number,
@@ -64,14 +63,14 @@ def _write(root: Path, count: int) -> None:
         verdict = {
             "verdict": "invalid" if fails else "valid",
             "operations": {"total": 3000},
-            "anomalies": [_stale(chance) for _ in range(5 * fails)],
+            "anomalies": [_stale(rng) for _ in range(5 * fails)],
         }
         (folder / "run.json").write_bytes(msgspec.json.encode(run))
         (folder / "verdict.json").write_bytes(msgspec.json.encode(verdict))
 
 
-def _stale(chance: random.Random) -> dict[str, str]:
-    text = f"process {chance.randrange(10)} read {chance.randrange(99)} of r{chance.randrange(9)} after it was replaced"
+def _stale(rng: random.Random) -> dict[str, str]:
+    text = f"process {rng.randrange(10)} read {rng.randrange(99)} of r{rng.randrange(9)} after it was replaced"
     return {"checker": "register: linearizable", "kind": "stale-read", "text": text}
 
 

@@ -1,10 +1,9 @@
-"""Measures the CPU use and latency of the `raftstorm live` screen.
+"""Measures the CPU overhead and display latency of `raftstorm live`.
 
     python -m benchmarks.live_screen [--seconds 60]
 
-The session has five local nodes under the default load, in an 80x24 terminal. It reports the CPU time of the screen and
-the background checker, and the time from pressing `k` until the leader is shown as down. The targets are 5% of a core
-and one second.
+Uses five local nodes at the default load, in an 80x24 terminal. The targets are under 5 % of a core for the screen, and
+under one second from pressing F2 until the leader is shown as down.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ def shown_after_s(terminal: int, wanted: str) -> float:
 
 
 def watch(terminal: int, seconds: float) -> None:
-    """Consumes the screen's output, as a terminal would."""
+    """Drains the screen's output, as a terminal would."""
     ends = time.monotonic() + seconds
     while (left := ends - time.monotonic()) > 0:
         if select([terminal], [], [], left)[0]:
@@ -60,7 +59,7 @@ def find_checker_process(folder: str) -> int:
             words = command.read_bytes().decode(errors="replace").split("\0")
             if "raftstorm.harness.live.early_judge" in words and words[-2].startswith(folder):
                 return int(command.parent.name)
-    raise SystemExit("nothing judges the session")
+    raise SystemExit("the online checker is not running")
 
 
 def measure(folder: str, seconds: float) -> list[tuple[str, str]]:
@@ -77,22 +76,22 @@ def measure(folder: str, seconds: float) -> list[tuple[str, str]]:
         both = (process.pid, find_checker_process(results))
         before = [cpu_s(pid) for pid in both]
         watch(terminal, seconds)
-        screen, judge = (cpu_s(pid) - spent for pid, spent in zip(both, before, strict=True))
+        screen, checker = (cpu_s(pid) - spent for pid, spent in zip(both, before, strict=True))
         shown = []
         for _ in range(ROUNDS):
-            os.write(terminal, b"k")
-            shown.append(shown_after_s(terminal, "no answer"))
-            os.write(terminal, b"U")
+            os.write(terminal, b"\x1bOQ")  # F2
+            shown.append(shown_after_s(terminal, "✗ no response"))
+            os.write(terminal, b"heal\r")
             watch(terminal, 4)
         os.write(terminal, b"\x1b[21~")  # F10
-        shown_after_s(terminal, "the verdict")
+        shown_after_s(terminal, "scroll")  # the verdict screen
         os.write(terminal, b"q")
         while process.poll() is None:
             watch(terminal, 0.1)
     return [
-        ("the screen, of a core", f"{screen / seconds:.1%}"),
-        ("judging meanwhile, of a core", f"{judge / seconds:.1%}"),
-        ("from the key to the screen, the slowest kill", f"{max(shown):.2f} s"),
+        ("screen CPU", f"{screen / seconds:.1%}"),
+        ("online checker CPU", f"{checker / seconds:.1%}"),
+        ("worst latency from key to display", f"{max(shown):.2f} s"),
     ]
 
 

@@ -22,34 +22,34 @@ MOST_REASONS: Final = 3
 
 
 def _options(item: pytest.Item) -> dict[str, Any]:
-    """Those of the project, of the module, of the class and of the test: the nearest wins."""
+    """Merges the project, module, class and test options. The most specific wins."""
     options: dict[str, Any] = {}
     for line in item.config.getini("raftstorm"):
         name, equals, value = line.partition("=")
         if not equals:
-            pytest.fail(f"raftstorm in the configuration of pytest takes lines like nodes=3, not {line!r}.", False)
+            pytest.fail(f"The pytest setting raftstorm takes lines like nodes=3, not {line!r}.", False)
         options[name.strip().replace("-", "_")] = value.strip()
     for marker in reversed([*item.iter_markers("raftstorm")]):
         if marker.args:
-            pytest.fail(f"The marker raftstorm takes options with names, like nodes=3, not {marker.args[0]!r}.", False)
+            pytest.fail(f"The marker raftstorm takes keyword arguments, like nodes=3, not {marker.args[0]!r}.", False)
         options |= marker.kwargs
     if "system" in options:
         from raftstorm.harness.plugins import register_system
 
         options["system"] = register_system(options["system"])
     if options.setdefault("unknown", "fail") not in ("fail", "pass"):
-        pytest.fail(f"unknown is to fail or to pass, not {options['unknown']!r}.", False)
+        pytest.fail(f"unknown must be 'fail' or 'pass', not {options['unknown']!r}.", False)
     return options
 
 
 def _run_name(item: pytest.Item) -> str:
-    """From the test's id, and new each time."""
+    """Derives a unique run name from the test id."""
     test = re.sub(r"[^A-Za-z0-9_.]+", "-", item.nodeid.partition("::")[2]).strip("-_.")[:50]
     return f"{test or 'test'}-{time.strftime('%Y%m%dT%H%M%S')}-{secrets.token_hex(2)}"
 
 
 _SESSION: Final = pytest.StashKey[tuple[Cluster, set[str]]]()
-"""Of a test: its cluster, and the verdicts with which it passes."""
+"""Stores a test's cluster and the verdicts that let it pass."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -60,19 +60,19 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
         "raftstorm(unknown='fail', **options): options of `raftstorm run` for the test's raftstorm_cluster; "
-        "unknown='pass': a verdict that is unknown does not fail the test",
+        "unknown='pass': an unknown verdict does not fail the test",
     )
 
 
 @pytest.fixture
 def raftstorm_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """A running Raft cluster under load, to break; what its clients saw is judged at the end of the test."""
+    """A running cluster under load. Its history is checked when the test ends."""
     item: pytest.Item = request.node
     options = _options(item)
     passing = {"valid", "unknown"} if options.pop("unknown") == "pass" else {"valid"}
     home = item.config.rootpath
     folder = home / options.pop("results", "results/runs") / options.pop("name", _run_name(item))
-    cluster = Cluster(folder, options, home, partial(_tell, item.config))
+    cluster = Cluster(folder, options, home, partial(_report_progress, item.config))
     try:
         try:
             cluster.wait_until_up()
@@ -84,9 +84,8 @@ def raftstorm_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         cluster.close()
 
 
-def _tell(config: pytest.Config, line: str) -> None:
-    """Whoever waits at the terminal: what is printed otherwise is kept until the test has ended. Workers of xdist have
-    none."""
+def _report_progress(config: pytest.Config, line: str) -> None:
+    """Writes progress to the terminal, bypassing output capture. xdist workers have no terminal."""
     terminal = config.pluginmanager.get_plugin("terminalreporter")
     capture = config.pluginmanager.get_plugin("capturemanager")
     if terminal is not None:
@@ -97,29 +96,29 @@ def _tell(config: pytest.Config, line: str) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
-    """Judges within the test's call: a broken promise is a failure of the test, not an error after it."""
+    """Checks during the call phase, so that an anomaly is a test failure rather than a teardown error."""
     try:
         result = yield
     except (Exception, pytest.fail.Exception) as error:
         if _SESSION in item.stash:
-            _judge(item, decides=isinstance(error, SessionOver))
+            _apply_verdict(item, decides=isinstance(error, SessionOver))
         raise
     if _SESSION in item.stash:
-        _judge(item, decides=True)
+        _apply_verdict(item, decides=True)
     return result
 
 
-def _judge(item: pytest.Item, *, decides: bool) -> None:
-    """Adds the verdict to the test's report, or lets the test fail for it."""
+def _apply_verdict(item: pytest.Item, *, decides: bool) -> None:
+    """Fails the test on a bad verdict if `decides` is set; otherwise adds the verdict to its report."""
     cluster, passing = item.stash[_SESSION]
-    words = _words(cluster)
+    summary = _summarize(cluster)
     if decides and cluster.stop()["verdict"] not in passing:
-        raise pytest.fail.Exception(words, pytrace=False) from None
-    item.add_report_section("call", "raftstorm", words)
+        raise pytest.fail.Exception(summary, pytrace=False) from None
+    item.add_report_section("call", "raftstorm", summary)
 
 
-def _words(cluster: Cluster) -> str:
-    """The verdict, what contradicts each other or is not known, and where to read on."""
+def _summarize(cluster: Cluster) -> str:
+    """Summarizes the verdict, its reasons, and how to investigate."""
     verdict = cluster.stop()
     reasons = [
         f"{anomaly['kind']}{f' of {key}' if (key := anomaly.get('key')) is not None else ''}: {anomaly['text']}"
@@ -139,12 +138,12 @@ def _words(cluster: Cluster) -> str:
 
     where.append(f"Replay: {replay_command(cluster.folder)}")
     if cluster.is_virtual:
-        where.append(f"The same again: seed={verdict.get('seed')}")
-    # pytest's summary has the first line alone
+        where.append(f"To repeat this test: seed={verdict.get('seed')}")
+    # pytest's summary shows only the first line
     first = ", ".join([f"raftstorm: {verdict['verdict'].upper()}", *reasons[:1]])
     return "\n  ".join(map(_printable, [first, *reasons[1:], *where]))
 
 
 def _printable(text: str) -> str:
-    """Without what a terminal would obey: there are keys and values of others' in it."""
+    """Escapes control characters, since keys and values come from the system under test."""
     return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)

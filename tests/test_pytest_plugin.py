@@ -51,6 +51,11 @@ def test_twice(raftstorm_cluster, time):
         raftstorm_cluster.sleep(1)
 
 
+@pytest.mark.raftstorm(cluster="sim", seed=1, bug="never-sync")
+def test_violation_before_the_main_phase(raftstorm_cluster):
+    raftstorm_cluster.isolate("leader")
+
+
 @pytest.mark.raftstorm(nodez=3)
 def test_unknown_option(raftstorm_cluster): ...
 
@@ -73,6 +78,7 @@ OUTCOMES = {
     ),
     "test_fails_by_itself": ("failure", r"assert \['n1', 'n2', 'n3'\] == \['n9'\]"),
     "test_fails": ("failure", "raftstorm: UNKNOWN, .*kill"),
+    "test_violation_before_the_main_phase": ("failure", "INVALID"),
     "test_passes": ("passed", ""),
     **{
         f"test_twice[{time}]": (
@@ -82,8 +88,8 @@ OUTCOMES = {
         for time in (1, 2)
     },
     "test_unknown_option": ("error", "No such option '--nodez'"),
-    "test_option_without_a_name": ("error", "takes options with names, like nodes=3, not 3"),
-    "test_odd_value": ("error", "unknown is to fail or to pass, not 'maybe'"),
+    "test_option_without_a_name": ("error", "takes keyword arguments, like nodes=3, not 3"),
+    "test_odd_value": ("error", "unknown must be 'fail' or 'pass', not 'maybe'"),
 }
 
 

@@ -1,4 +1,4 @@
-"""`raftstorm do`: says something to a run that is going on, through its door."""
+"""`raftstorm do`: sends a command to a run in progress."""
 
 from __future__ import annotations
 
@@ -10,39 +10,44 @@ import click
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
+from raftstorm.harness.cli.waiting import waiting
 from raftstorm.harness.live.visitor import Visitor, the_one
+from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
+from raftstorm.results.text import printable
 
 FOLLOW: Final = "--follow"
 
 
-@click.command(context_settings={"ignore_unknown_options": True, "help_option_names": ["--help"]})  # -3h is a time
-@click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="WHAT...")
-@click.option("--run", help="The run that is meant.  [default: the one that is going on]")
+@click.command(context_settings={"ignore_unknown_options": True, "help_option_names": ["--help"]})  # as in -3h
+@click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="COMMAND...")
+@click.option("--run", help="The run to control.  [default: the only one in progress]")
 @results_option
 @json_option
 @debug_option
 def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool, debug: bool) -> None:
-    """Say what is to happen in a run that is going on.
+    """Inject faults into a run in progress, or inspect or stop it.
 
     \b
-    raftstorm do kill leader --for 5s        raftstorm do undo            the last one; undo 7: that one
-    raftstorm do cut n1 n2                   raftstorm do heal            everything
-    raftstorm do partition n1 n2 / n3 n4 n5  raftstorm do again --for 20s
-    raftstorm do clock n4 -30s               raftstorm do load 500        operations a second; 0 pauses clients
-    raftstorm do delay n1 n2 100ms           raftstorm do note "second election is faster"
-    raftstorm do status [--follow]           raftstorm do stop            final reads, verdict, report
+    raftstorm do kill leader --for 5s
+    raftstorm do isolate n2 --hold
+    raftstorm do undo
+    raftstorm do status --follow
+    raftstorm do stop
 
-    Every kind of fault, variant and detail of `--nemesis` and of schedules works too. A fault ends by itself after 30
-    s: --for says how long, --hold until it is undone. In virtual time there are run, step, back, look and more.
-    `raftstorm docs live` tells of all.
+    `raftstorm do help` lists the commands, and `raftstorm docs live` explains them.
     """
-    with Visitor(the_one(results, run)) as visitor:
+    if len(words) == 1 and words[0] in HELP_COMMANDS:  # needs no run
+        _show({"text": help_text((), {}, simulated=True)}, as_json)
+        return
+    with Visitor(the_one(results, run)) as client:
         if list(words) == ["status", FOLLOW]:
-            follow(visitor, as_json)
+            follow(client, as_json)
         elif list(words) == ["stop"]:
-            _stop(visitor, as_json)
+            _stop(client, as_json)
         else:
-            _show(visitor.ask(words), as_json)
+            with waiting(printable(" ".join(words))[:60]):
+                response = client.ask(words)
+            _show(response, as_json)
 
 
 def _show(message: dict[str, Any], as_json: bool) -> None:
@@ -52,11 +57,11 @@ def _show(message: dict[str, Any], as_json: bool) -> None:
         echo(message["text"])
 
 
-def follow(visitor: Visitor, as_json: bool = False) -> dict[str, Any] | None:
-    """Until the run is over. The event that ended it, if it came to its verdict."""
+def follow(client: Visitor, as_json: bool = False) -> dict[str, Any] | None:
+    """Prints events until the run ends. Returns the `end` event if the run reached a verdict."""
     event = None
-    visitor.ask(["watch"])
-    for event in visitor.events():
+    client.ask(["watch"])
+    for event in client.events():
         if as_json:
             echo_json(event)
         else:
@@ -65,17 +70,16 @@ def follow(visitor: Visitor, as_json: bool = False) -> dict[str, Any] | None:
 
 
 def line_of(event: dict[str, Any]) -> str:
-    """With its time, if it has one."""
     at = "" if event.get("at_s") is None else f"{event['at_s']:8.3f} s  "
     return f"{at}{event['text']}"
 
 
-def _stop(visitor: Visitor, as_json: bool) -> None:
-    """Waits for the verdict, and ends as the run does."""
-    visitor.ask(["watch"])
-    answer = visitor.ask(["stop"])
-    echo(answer["text"], err=as_json)
-    for event in visitor.events():
+def _stop(client: Visitor, as_json: bool) -> None:
+    """Stops the run, prints its summary and exits with its exit code."""
+    client.ask(["watch"])
+    response = client.ask(["stop"])
+    echo(response["text"], err=as_json)
+    for event in client.events():
         if event["event"] == "end":
             _show(event, as_json)
             raise click.exceptions.Exit(EXIT_CODES[Verdict(event["verdict"])])

@@ -1,4 +1,4 @@
-"""`raftstorm live`: a cluster to break by hand, with a screen."""
+"""`raftstorm live`: starts a cluster for interactive fault injection."""
 
 from __future__ import annotations
 
@@ -27,40 +27,40 @@ from raftstorm.results.store import DEFAULT_ROOT
 
 
 def _live(experiment: str | None, join: str | None, debug: bool, **given: Any) -> None:
-    """Bring a cluster up, break it by hand, and have the session judged.
+    """Start a cluster, inject faults interactively, and check the history.
 
-    Takes every option of `raftstorm run`. No faults come by themselves unless --nemesis says so. With --cluster sim,
-    time stands still until you tell it to go on, and can go back; a stored simulated RUN opens just before its first
-    contradiction. Without a terminal, events are printed as lines.
+    Accepts the options of `raftstorm run`, but injects no faults of its own unless --nemesis is given. With --cluster
+    sim you can step and rewind time, and a stored simulated RUN opens just before its first anomaly. Without a
+    terminal, events are printed as lines.
     """
     options = {name.replace("_", "-"): value for name, value in given.items() if value is not None}
     if join is not None:
         folder = the_one(Path(options.get("results", DEFAULT_ROOT)), join)
-        with Visitor(folder):  # if it is over, this says so
+        with Visitor(folder):  # raises if the run has ended
             _watch(folder)
     if experiment and not experiment.endswith(".toml"):
         options = opened(experiment, options)
     elif experiment:
         options = load_file(experiment) | options
     options |= {"steered": True}
-    chosen, sentence = dispatch.prepare_plan(options)
-    if sentence:
-        echo(sentence, err=True)
-    session = Session(dispatch.with_seed_and_name(chosen.experiment))
+    plan, notice = dispatch.prepare_plan(options)
+    if notice:
+        echo(notice, err=True)
+    session = Session(dispatch.with_seed_and_name(plan.experiment))
     try:
         if _has_terminal():
-            import_module("raftstorm.harness.live.screen.app")  # which takes about as long as a session's start
-        present = session.visitor()
-    except BaseException:  # it would go on with nobody there
+            import_module("raftstorm.harness.live.screen.app")  # slow, so overlap it with the run's startup
+        connection = session.visitor()
+    except BaseException:  # do not leave the run unattended
         session.interrupt()
         raise
-    with present:  # so that somebody is there until the screen is
+    with connection:  # holds off the idle timeout
         _watch(session.folder, session)
 
 
 def _watch(folder: Path, session: Session | None = None) -> NoReturn:
-    """To its end, and to its exit code. `session`: if it was started here."""
-    end = _on_screen(folder, session) if _has_terminal() else _by_lines(folder, session)
+    """Follows a run and exits with its exit code. `session` is set if this process started the run."""
+    end = _on_screen(folder, session) if _has_terminal() else _without_screen(folder, session)
     if end is not None:
         echo(end.get("summary") or end["text"])
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
@@ -68,7 +68,7 @@ def _watch(folder: Path, session: Session | None = None) -> NoReturn:
         echo(session.said().splitlines()[-1], err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(
-        f"{folder.name} ended without a verdict. What it recorded is kept: raftstorm check {folder.name} judges it, "
+        f"{folder.name} ended without a verdict. Its history is stored: raftstorm check {folder.name} checks it, "
         "and raftstorm clean removes what it left behind."
     )
 
@@ -77,22 +77,22 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def _by_lines(folder: Path, session: Session | None) -> Mapping[str, Any] | None:
+def _without_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | None:
     if session is not None:
         signal.signal(signal.SIGINT, lambda number, frame: session.interrupt())
-    with Visitor(folder) as visitor:
-        return by_lines(visitor, sys.stdin) if session is not None and session.is_virtual else follow(visitor)
+    with Visitor(folder) as client:
+        return by_lines(client, sys.stdin) if session is not None and session.is_virtual else follow(client)
 
 
 def _on_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | None:
-    """Whoever leaves it leaves the program too, and the session goes on."""
+    """Shows the screen. If the user detaches, this process exits and the run continues."""
     from raftstorm.harness.live.screen.app import LiveScreen  # Textual starts slowly
 
     screen = LiveScreen(folder, None if session is None else session.interrupt)
-    screen.run(mouse=False)  # so that the terminal's own way to mark and copy text works
+    screen.run(mouse=False)  # keeps the terminal's text selection working
     if screen.end is None and not screen.lost:
-        echo(f"{folder.name} goes on. To come back: raftstorm live --join {folder.name}")
-        echo(f"To end it: raftstorm do --run {folder.name} stop")
+        echo(f"{folder.name} is still running. To reconnect: raftstorm live --join {folder.name}")
+        echo(f"To stop it: raftstorm do --run {folder.name} stop")
         raise click.exceptions.Exit(0)
     return screen.end
 
@@ -105,6 +105,6 @@ live = click.Command(
     params=[
         click.Argument(["experiment"], metavar="[EXPERIMENT.toml | RUN]", required=False),
         *(option for option in run.params if option.name not in NOT_TAKEN),
-        click.Option(["--join"], help="Join a session that is going on, by its name."),
+        click.Option(["--join"], help="Connect to the run in progress with this name."),
     ],
 )

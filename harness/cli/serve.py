@@ -1,4 +1,4 @@
-"""`raftstorm serve`: runs and nights in a browser."""
+"""`raftstorm serve`: the web interface for stored results."""
 
 from __future__ import annotations
 
@@ -11,36 +11,39 @@ from raftstorm.harness.cli.options import debug_option, results_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import CannotRun
 
-MANY: Final = 200
+PROGRESS_THRESHOLD: Final = 200
 
 
 @click.command()
-@click.option("--host", default="127.0.0.1", show_default=True, help="Where to listen. 0.0.0.0: on all networks.")
-@click.option("--port", type=click.IntRange(0, 65535), default=8787, show_default=True, help="0: any that is free.")
-@click.option("--name", "names", multiple=True, help="A further name by which browsers reach it, as behind a proxy.")
+@click.option("--host", default="127.0.0.1", show_default=True, help="The address to listen on; 0.0.0.0 for all.")
+@click.option("--port", type=click.IntRange(0, 65535), default=8787, show_default=True, help="0 picks a free port.")
+@click.option("--name", "names", multiple=True, help="An additional HOST[:PORT] that browsers use, such as a proxy's.")
 @click.option(
     "--token",
     envvar="RAFTSTORM_TOKEN",
-    help="What whoever asks has to know.  [default: made up, unless only this machine can ask]",
+    help="The access token that clients must present.  [default: random; none on loopback]",
 )
 @results_option
 @click.option(
-    "--nights", type=click.Path(path_type=Path), help="The folder that holds the nights.  [default: beside the runs]"
+    "--nights", type=click.Path(path_type=Path), help="The nightly results directory.  [default: next to the runs]"
 )
 @debug_option
 def serve(
     host: str, port: int, names: tuple[str, ...], token: str | None, results: Path, nights: Path | None, debug: bool
 ) -> None:
-    """Show runs and nights in a browser: search, compare, comment."""
+    """Browse, search, compare and comment on runs and nightly results."""
     from raftstorm.harness.serve.shelf import Shelf
     from raftstorm.harness.serve.start import listen
     from raftstorm.harness.serve.start import serve as serve_pages
     from raftstorm.results.index import Index
 
-    if not results.is_dir():
-        raise CannotRun(f"There is no folder {results}: `raftstorm run` makes it, or --results names another one.")
+    nights = nights or results.parent / "nights"
+    if not results.is_dir() and not nights.is_dir():
+        raise CannotRun(f"{results} does not exist: start a run first, or pass another directory with --results.")
     with listen(host, port) as listening:
-        with Index(results) as index:  # the first time this takes a while
-            index.update(lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > MANY else None)
-        shelf = Shelf(results, nights or results.parent / "nights")
-        serve_pages(listening, shelf, host=host, names=names, token=token, say=echo)
+        with Index(results, nightly=nights) as index:  # the first time this takes a while
+            index.update(
+                lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > PROGRESS_THRESHOLD else None
+            )
+        store = Shelf(results, nights)
+        serve_pages(listening, store, host=host, names=names, token=token, echo=echo)

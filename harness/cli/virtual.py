@@ -1,4 +1,4 @@
-"""`raftstorm live` in virtual time, without a screen: what is said comes in lines, and so do the answers."""
+"""Drives a simulated `raftstorm live` from standard input, one command per line."""
 
 from __future__ import annotations
 
@@ -18,46 +18,47 @@ from raftstorm.harness.live.visitor import Visitor
 from raftstorm.results.store import DEFAULT_ROOT, find
 
 ANSWERED: Final = ("status", "back")
-"""Events that say what the answer says too."""
+"""Events that only repeat a response."""
 MAY_HAVE: Final = {"results", "name", "unattended"}
-"""Options beside a stored run: it has its own for all else."""
+"""The only options allowed with a stored run, which supplies all others."""
 
 
 def opened(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options of a session that goes on where a stored run contradicts itself. Raises BadInput and StoreError."""
+    """Returns the options that reopen a stored run. Raises BadInput or StoreError."""
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
     if others := sorted(options.keys() - MAY_HAVE - {"cluster"}):
-        raise BadInput(f"{folder.name} is played as it was, with its own options: leave out --{others[0]}.")
+        raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{others[0]}.")
     seed = stored_run(folder, folder, "").experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}
 
 
-def by_lines(visitor: Visitor, source: TextIO) -> dict[str, Any] | None:
-    """Until the run is over. Where lines were said and there are no more, it is stopped: time stands still, so nothing
-    would ever happen. Ctrl-C is as good as `stop`, the first time. The event that ended it, if it came to its verdict.
+def by_lines(client: Visitor, source: TextIO) -> dict[str, Any] | None:
+    """Executes commands until the run ends, and returns its `end` event if it reached a verdict.
+
+    The end of a nonempty input acts as `stop`, since a paused run would never finish. So does the first Ctrl-C.
     """
-    usual = signal.signal(signal.SIGINT, signal.default_int_handler)
+    previous_handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     end = None
     try:
-        visitor.ask(["watch"])
-        begun = next((event for event in visitor.events() if event.get("event") in ("still", "end")), None)
-        if begun is not None and begun["event"] == "still":
-            _show(begun)
-            end = _say_all(visitor, source)
+        client.ask(["watch"])
+        ready = next((event for event in client.events() if event.get("event") in ("still", "end")), None)
+        if ready is not None and ready["event"] == "still":
+            _show(ready)
+            end = _execute_all(client, source)
         else:
-            end = begun
+            end = ready
     except KeyboardInterrupt:
-        _say(visitor, "stop")
-    except CannotRun:  # it ended by itself, and says why
+        _execute(client, "stop")
+    except CannotRun:  # the run has exited; the caller prints its error
         return None
     finally:
-        signal.signal(signal.SIGINT, usual)
-    return end or _tell(visitor)
+        signal.signal(signal.SIGINT, previous_handler)
+    return end or _print_events(client)
 
 
-def _tell(visitor: Visitor) -> dict[str, Any] | None:
-    """Of what happens, until the run is over. The event that ended it."""
-    for event in visitor.events():
+def _print_events(client: Visitor) -> dict[str, Any] | None:
+    """Prints the remaining events and returns the `end` event."""
+    for event in client.events():
         _show(event)
         if event.get("event") == "end":
             return event
@@ -69,30 +70,30 @@ def _show(event: dict[str, Any]) -> None:
         echo(line_of(event))
 
 
-def _say_all(visitor: Visitor, source: TextIO) -> dict[str, Any] | None:
-    """The event that ended the run, if that happens meanwhile: others may speak to it too."""
-    said = False
-    for heard in _both(visitor, source):
-        if isinstance(heard, dict):
-            _show(heard)
-            if heard.get("event") == "end":
-                return heard
-        elif _say(visitor, heard) == ["stop"]:
+def _execute_all(client: Visitor, source: TextIO) -> dict[str, Any] | None:
+    """Executes all input lines. Returns the `end` event if another client stops the run first."""
+    has_commands = False
+    for item in _lines_and_events(client, source):
+        if isinstance(item, dict):
+            _show(item)
+            if item.get("event") == "end":
+                return item
+        elif _execute(client, item) == ["stop"]:
             return None
         else:
-            said = said or bool(heard.strip())
-    if said:
-        _say(visitor, "stop")
+            has_commands = has_commands or bool(item.strip())
+    if has_commands:
+        _execute(client, "stop")
     return None
 
 
-def _both(visitor: Visitor, source: TextIO) -> Iterator[str | dict[str, Any]]:
-    """Lines that are said, and events that come by themselves."""
+def _lines_and_events(client: Visitor, source: TextIO) -> Iterator[str | dict[str, Any]]:
+    """Yields input lines and events as they arrive."""
     rest = b""
     while True:
-        ready = [visitor.fileno()] if visitor.is_ahead else select([source.fileno(), visitor.fileno()], [], [])[0]
-        if visitor.fileno() in ready:
-            event = next(visitor.events(), None)
+        ready = [client.fileno()] if client.is_ahead else select([source.fileno(), client.fileno()], [], [])[0]
+        if client.fileno() in ready:
+            event = next(client.events(), None)
             if event is None:
                 return
             yield event
@@ -104,20 +105,20 @@ def _both(visitor: Visitor, source: TextIO) -> Iterator[str | dict[str, Any]]:
                 return
 
 
-def _say(visitor: Visitor, line: str) -> list[str]:
-    """What was said. Its answer comes after what happened until then."""
+def _execute(client: Visitor, line: str) -> list[str]:
+    """Executes one line, prints its events and response, and returns its words."""
     try:
-        words = shlex.split(line, comments=line.split()[:1] != ["note"])  # which may be about issue #5
+        words = shlex.split(line, comments=line.split()[:1] != ["note"])  # a note may contain "#"
         if not words:
             return []
         echo(f"> {line.strip()}")
-        answer = visitor.ask(words)["text"]
+        response = client.ask(words)["text"]
     except ValueError as error:
-        words, answer = [], f"This line makes no sense ({error})."
+        words, response = [], f"Cannot parse this line ({error})."
     except RaftstormError as error:
-        answer = str(error)
-    for event in visitor.heard():
-        if event["event"] not in ANSWERED and event["text"] not in answer:
+        response = str(error)
+    for event in client.heard():
+        if event["event"] not in ANSWERED and event["text"] not in response:
             echo(line_of(event))
-    echo(answer)
+    echo(response)
     return words

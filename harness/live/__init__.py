@@ -1,15 +1,10 @@
-"""Live sessions: a run that a person, or a program, steers while it goes on.
+"""Live control of a run in progress. `raftstorm do`, the screen and the pytest fixture all use its control socket.
 
-    words.py     what may be said: `kill leader --for 5s`, `cut n1 n2`, `load 500`
-    steering.py  does it, in any world, and answers with the evidence
-    effects.py   what clients feel, second by second
-    wording.py   what happened, in a sentence
-    door.py      the Unix socket in the run's folder: words in, answers and events out (docs/guides/live.md)
-    visitor.py   who speaks through the door from another process
-    watcher.py   looks for contradictions meanwhile; early_judge.py is the process that does
-    session.py   such a run as a process of its own, for `raftstorm live`
-    screen/      shows it
-    virtual/     the same in virtual time, which stands still until somebody lets it go on, and goes back
+    control_server.py  the socket in the run directory; control_client.py and async_client.py connect to it
+    background_run.py  starts the run behind `raftstorm live`
+    online_checker.py  checks the history while it grows
+    screen/            the terminal interface
+    virtual/           simulated runs that can be paused, stepped and rewound
 
-Everything that steers a run (`raftstorm do`, the screen, the pytest plugin) goes through the door.
+The commands themselves are implemented in harness/run/steering.
 """

@@ -1,10 +1,7 @@
-"""The door: a Unix socket in the folder of a run that is going on, through which others steer and watch it.
+"""Serves the control socket, through which other processes control and watch a run in progress.
 
-Who comes sends one JSON object a line, `{"id": 1, "do": ["kill", "leader"]}`, and gets one answer for each, by its id:
-`{"id": 1, "text": ...}`, or `{"id": 1, "error": ...}`. Whoever has said `watch` gets events too, which have no id.
-
-The door has a thread of its own, since it answers while the run is judged too. What steers the run lives in the run's
-event loop, and is called there.
+The server has its own thread, so that it also responds while the run is being checked. Commands execute on the run's
+event loop. See docs/reference/control-protocol.md for the messages.
 """
 
 from __future__ import annotations
@@ -28,9 +25,9 @@ from raftstorm.harness.live.entrance import MOST_BYTES, NAME, reachable
 
 HANG_UP_S: Final = 1.0
 MOST_UNREAD_BYTES: Final = 8 * 1024 * 1024
-"""Who watches and does not read is sent away."""
+"""A subscriber that falls this far behind is disconnected."""
 MOST_PAST: Final = 300
-"""Events that are repeated for whoever comes later."""
+"""The number of events replayed to a new subscriber."""
 
 Obey = Callable[[Sequence[str]], Coroutine[Any, Any, Mapping[str, Any]]]
 
@@ -43,174 +40,174 @@ class Request(msgspec.Struct):
 
 
 class Door:
-    """Open from `with` to its end. A folder that can have no sockets has no door, and the run goes on without."""
+    """A context manager for the socket. If the directory cannot hold a socket, the run continues without one."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="door", daemon=True)
-        self._entrance: socket.socket | None = None
-        self._watchers: set[asyncio.StreamWriter] = set()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="control", daemon=True)
+        self._listener: socket.socket | None = None
+        self._subscribers: set[asyncio.StreamWriter] = set()
         self._past: deque[msgspec.Raw] = deque(maxlen=MOST_PAST)
-        self._visitors: set[asyncio.Task[None]] = set()
-        self._obey: Obey | None = None
-        self._home: asyncio.AbstractEventLoop | None = None
+        self._client_tasks: set[asyncio.Task[None]] = set()
+        self._handler: Obey | None = None
+        self._handler_loop: asyncio.AbstractEventLoop | None = None
         self._phase = "starting"
         self.left_s: float | None = None
-        """When somebody was here last (monotonic): a command comes and goes in no time. None: nobody has ever come."""
+        """The monotonic time of the last connect or disconnect, or None before the first client."""
 
     def __enter__(self) -> Self:
         self._thread.start()
         with suppress(OSError):
-            self._entrance = self._within(self._open())
+            self._listener = self._call(self._open())
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._within(self._close())
+        self._call(self._close())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
 
-    def _within(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+    def _call(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
     @property
     def guests(self) -> int:
-        """How many have come and not gone."""
-        return len(self._visitors)
+        """The number of connected clients."""
+        return len(self._client_tasks)
 
-    # What the run says.
+    # Called from the run's thread.
 
     def enter(self, phase: str) -> None:
-        """What is going on from now on."""
+        """Announces a new phase of the run."""
         self._phase = phase
         self.tell({"event": "phase", "text": phase})
 
-    def steered_by(self, obey: Obey | None) -> None:
-        """Who does what is asked, in the event loop that runs now. None: nobody, for the time being."""
-        self._home = None if obey is None else asyncio.get_running_loop()
-        self._obey = obey
+    def steered_by(self, handler: Obey | None) -> None:
+        """Routes commands to a handler on the current event loop. With None, commands are refused."""
+        self._handler_loop = None if handler is None else asyncio.get_running_loop()
+        self._handler = handler
 
     def tell(self, event: Mapping[str, Any]) -> None:
-        """To everybody who watches and to whoever comes later, except for what is true only at this moment."""
-        self._loop.call_soon_threadsafe(self._send_all, _encode(event), event["event"] != "status")
+        """Sends an event to all subscribers, and keeps it for later ones unless it is a status."""
+        self._loop.call_soon_threadsafe(self._broadcast, _encode(event), event["event"] != "status")
 
-    # The door's own thread.
+    # Called on the server's thread.
 
     async def _open(self) -> socket.socket:
-        entrance = socket.socket(socket.AF_UNIX)
+        listener = socket.socket(socket.AF_UNIX)
         try:
-            os.fchmod(entrance.fileno(), 0o600)  # on Linux, what is bound has these rights from its first moment
+            # No client can connect before listen(), so the permissions are set in time.
             with reachable(self._folder) as path:
-                entrance.bind(f"{path}.new")
+                listener.bind(f"{path}.new")
                 os.chmod(f"{path}.new", 0o600)
-                entrance.listen()
-                os.rename(f"{path}.new", path)  # a door where nobody listens is taken for that of a killed run
+                listener.listen()
+                os.rename(f"{path}.new", path)  # clients remove a socket that is not listening as stale
         except OSError:
-            entrance.close()
+            listener.close()
             raise
-        entrance.setblocking(False)
-        self._loop.add_reader(entrance, self._let_in, entrance)
-        return entrance
+        listener.setblocking(False)
+        self._loop.add_reader(listener, self._accept, listener)
+        return listener
 
     async def _close(self) -> None:
-        if self._entrance is None:
+        if self._listener is None:
             return
-        self._loop.remove_reader(self._entrance)
-        self._entrance.close()
-        visitors = tuple(self._visitors)
-        for visitor in visitors:
-            visitor.cancel()
-        await asyncio.gather(*visitors, return_exceptions=True)
+        self._loop.remove_reader(self._listener)
+        self._listener.close()
+        tasks = tuple(self._client_tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
         with suppress(OSError):
             (self._folder / NAME).unlink()
 
-    def _let_in(self, entrance: socket.socket) -> None:
-        """asyncio's own servers lose the connections that come in while they close."""
+    def _accept(self, listener: socket.socket) -> None:
+        """Accepts a client directly, because asyncio's servers leak connections that arrive while they close."""
         try:
-            guest, _ = entrance.accept()
-        except OSError:  # gone again
+            connection, _ = listener.accept()
+        except OSError:  # the client has already disconnected
             return
-        guest.setblocking(False)
-        visitor = self._loop.create_task(self._serve(guest))
-        self._visitors.add(visitor)
-        visitor.add_done_callback(self._let_out)
-        visitor.add_done_callback(lambda _: guest.close())  # in case that it has not even begun
+        connection.setblocking(False)
+        task = self._loop.create_task(self._serve(connection))
+        self._client_tasks.add(task)
+        task.add_done_callback(self._on_disconnect)
+        task.add_done_callback(lambda _: connection.close())  # the task may be cancelled before it starts
         self.left_s = time.monotonic()
 
-    def _let_out(self, visitor: asyncio.Task[None]) -> None:
-        self._visitors.discard(visitor)
+    def _on_disconnect(self, task: asyncio.Task[None]) -> None:
+        self._client_tasks.discard(task)
         self.left_s = time.monotonic()
 
-    async def _serve(self, guest: socket.socket) -> None:
-        reader, writer = await asyncio.open_unix_connection(sock=guest, limit=MOST_BYTES)
+    async def _serve(self, connection: socket.socket) -> None:
+        reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_BYTES)
         try:
-            async with asyncio.TaskGroup() as asked:  # who says no more still gets all answers
+            async with asyncio.TaskGroup() as requests:  # a half-closed connection still gets its responses
                 async for line in self._lines(reader, writer):
-                    asked.create_task(self._answer(line, writer))
+                    requests.create_task(self._respond(line, writer))
         except asyncio.CancelledError:
             pass
         finally:
-            self._watchers.discard(writer)
-            await _hang_up(writer)
+            self._subscribers.discard(writer)
+            await _close_connection(writer)
 
     async def _lines(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> AsyncIterator[bytes]:
         try:
             while line := await reader.readline():
                 yield line
         except ValueError:
-            self._send(writer, {"id": None, "error": f"A line has at most {MOST_BYTES // 1024} KiB."})
+            self._send(writer, {"id": None, "error": f"The command exceeds {MOST_BYTES // 1024} KiB."})
         except OSError:
             pass
 
-    async def _answer(self, line: bytes, writer: asyncio.StreamWriter) -> None:
+    async def _respond(self, line: bytes, writer: asyncio.StreamWriter) -> None:
         try:
             request = msgspec.json.decode(line, type=Request)
         except msgspec.MsgspecError as error:
-            self._send(writer, {"id": None, "error": f"This is no request ({error}): {{'id': 1, 'do': ['status']}}."})
+            self._send(writer, {"id": None, "error": f'Invalid request ({error}). Example: {{"do": ["status"]}}'})
             return
         try:
-            answer = await self._done(request.do, writer)
+            response = await self._dispatch(request.do, writer)
         except RaftstormError as error:
-            answer = {"error": str(error)}
+            response = {"error": str(error)}
         except Exception as error:
-            answer = {"error": f"A mistake of raftstorm's own: {type(error).__name__}: {error}"}
-        self._send(writer, {"id": request.id, **answer})
+            response = {"error": f"Internal error: {type(error).__name__}: {error}"}
+        self._send(writer, {"id": request.id, **response})
 
-    async def _done(self, words: Sequence[str], writer: asyncio.StreamWriter) -> Mapping[str, Any]:
+    async def _dispatch(self, words: Sequence[str], writer: asyncio.StreamWriter) -> Mapping[str, Any]:
         if list(words) == ["watch"]:
-            self._watchers.add(writer)
+            self._subscribers.add(writer)
             return {"text": self._phase, "phase": self._phase, "run": self._folder.name, "past": list(self._past)}
-        obey, home = self._obey, self._home
-        if obey is None or home is None:
+        handler, loop = self._handler, self._handler_loop
+        if handler is None or loop is None:
             if list(words) == ["status"]:
                 return {"text": self._phase, "status": None}
-            return {"error": f"Nothing can be done just now: the run is at {self._phase!r}."}
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(obey(words), home))
+            return {"error": f"The run does not accept commands during the phase {self._phase!r}."}
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(handler(words), loop))
 
     def _send(self, writer: asyncio.StreamWriter, message: Mapping[str, Any]) -> None:
         self._write(writer, _encode(message) + b"\n")
 
-    def _send_all(self, event: bytes, kept: bool) -> None:
-        if kept:
+    def _broadcast(self, event: bytes, keep: bool) -> None:
+        if keep:
             self._past.append(msgspec.Raw(event))
-        for writer in tuple(self._watchers):
+        for writer in tuple(self._subscribers):
             self._write(writer, event + b"\n")
 
     def _write(self, writer: asyncio.StreamWriter, line: bytes) -> None:
         if writer.is_closing():
             return
         if writer.transport.get_write_buffer_size() > MOST_UNREAD_BYTES:
-            self._watchers.discard(writer)
+            self._subscribers.discard(writer)
             writer.transport.abort()
             return
         writer.write(line)
 
 
-async def _hang_up(writer: asyncio.StreamWriter) -> None:
-    """Once what was said is sent, if it is read at all."""
+async def _close_connection(writer: asyncio.StreamWriter) -> None:
+    """Flushes and closes a connection, or aborts it if the client is not reading."""
     writer.close()
     try:
         async with asyncio.timeout(HANG_UP_S):

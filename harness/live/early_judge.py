@@ -1,13 +1,11 @@
-"""Judges a history while it is recorded: `python -m raftstorm.harness.live.early_judge FOLDER` prints the first
-contradiction as an event of the run's door.
+"""A subprocess that checks a history while it is recorded, and prints the first anomaly as a control event.
 
-It never tells of one that is none. An invocation is recorded before its request is sent, so nothing that somebody has
-seen can come from what is not recorded yet; and what has no completion yet may or may not have happened, as after a run
-that was killed. Only the workloads' checkers judge: what they find wrong stays wrong, whatever comes later.
+Checking a prefix gives no false positives. Invocations are recorded before they are sent, so nothing observed can come
+from an unrecorded operation, and pending operations count as indeterminate. Only the workloads' checkers run, since
+later events cannot undo their anomalies.
 
-It stays cheap. Clients move on to new registers all the time, and leaving one out makes no history wrong, so those that
-they have left are forgotten. (Not so with locks: that one was lost may show in what became of other requests.) The more
-a round takes, the longer it waits for the next one.
+To stay cheap, it drops registers that clients no longer use, and sleeps in proportion to the last round's CPU time.
+Other objects are kept: the loss of a lock may only show in other requests.
 """
 
 from __future__ import annotations
@@ -34,36 +32,36 @@ from raftstorm.results.report.values import plain
 from raftstorm.results.store import RunFolder
 
 SHARE: Final = 0.1
-"""Of a core."""
+"""The fraction of one core that checking may use."""
 LEAST_WAIT_S: Final = 1.0
 CHECKER_S: Final = 5.0
-"""For a checker in one round: some questions take forever, and are left to the end of the run."""
+"""Each checker's budget per round. Harder cases are left to the final check."""
 OF_REGISTERS: Final = ("read", "write", "cas")
 LEFT: Final = 10_000
-"""Events without one on a register, after which clients have left it."""
+"""A register is dropped after this many events that do not involve it."""
 MOST_EVENTS: Final = 200_000
-"""To judge at once; half a gigabyte."""
+"""Limits memory to about 500 MB."""
 
 
 class Growing:
-    """What there is to judge of a history that is being written."""
+    """Follows a growing history file and holds the events that still need checking."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
         self._rest = b""
         self._decoder = msgspec.json.Decoder(Event)
         self._last: dict[str, int] = {}
-        """By key, the index of its last event."""
+        """The index of each key's last event."""
         self._others: set[str] = set()
-        """Keys of what is no register."""
-        self._left: set[str] = set()
+        """The keys that are not registers."""
+        self._retired: set[str] = set()
         self.events: list[Event] = []
 
     def read(self) -> None:
-        """What was written since the last time, in whole lines."""
+        """Reads the complete lines written since the last call."""
         lines, newline, self._rest = (self._rest + self._file.read()).rpartition(b"\n")
         for event in self._decoder.decode_lines(lines + newline):
-            if event.key not in self._left:
+            if event.key not in self._retired:
                 self.events.append(event)
                 if event.key is not None:
                     self._last[event.key] = event.index
@@ -71,30 +69,30 @@ class Growing:
                         self._others.add(event.key)
 
     def forget(self) -> None:
-        """The registers that clients have left. Should they ever come back, what they do there is not judged here."""
+        """Drops idle registers. Later operations on them are left to the final check."""
         if not self.events:
             return
         before = self.events[-1].index - LEFT
-        if left := {key for key, last in self._last.items() if last < before and key not in self._others}:
-            self._left |= left
-            self._last = {key: last for key, last in self._last.items() if key not in left}
-            self.events = [event for event in self.events if event.key not in left]
+        if idle := {key for key, last in self._last.items() if last < before and key not in self._others}:
+            self._retired |= idle
+            self._last = {key: last for key, last in self._last.items() if key not in idle}
+            self.events = [event for event in self.events if event.key not in idle]
 
 
 def contradiction(experiment: Experiment, events: list[Event]) -> dict[str, Any] | None:
-    """The first one, as an event of the door."""
+    """Returns the first anomaly as a control event, or None."""
     history = History(events)
     workloads = [plugins.load("workload", name) for name in experiment.workload]
     with budgets(CHECKER_S, len(events), jobs=1) as budget:
         for result in workload_results(workloads, experiment, Recording(history), budget):
             if result.verdict is Verdict.INVALID and result.anomalies:
-                return _told(result.checker, result.anomalies[0], history)
+                return _anomaly_event(result.checker, result.anomalies[0], history)
     return None
 
 
-def _told(checker: str, anomaly: Anomaly, history: History) -> dict[str, Any]:
-    taking_part = set(anomaly.operations)
-    ended = [each.completion or each.invoke for each in history.operations if each.invoke.index in taking_part]
+def _anomaly_event(checker: str, anomaly: Anomaly, history: History) -> dict[str, Any]:
+    involved = set(anomaly.operations)
+    ended = [each.completion or each.invoke for each in history.operations if each.invoke.index in involved]
     where = "" if anomaly.key is None else f" of {plain(anomaly.key, 40)}"
     return {
         "event": "contradiction",
@@ -106,25 +104,25 @@ def _told(checker: str, anomaly: Anomaly, history: History) -> dict[str, Any]:
     }
 
 
-def _judge(folder: RunFolder) -> dict[str, Any]:
-    """Goes on until there is something to tell."""
+def _check_continuously(folder: RunFolder) -> dict[str, Any]:
+    """Checks repeatedly until there is an event to report."""
     experiment = stored_experiment(folder.run())
     with folder.history_path.open("rb") as file:
-        growing = Growing(file)
+        tail = Growing(file)
         while True:
             began_s = time.process_time()
-            growing.read()
-            if growing.events and (found := contradiction(experiment, growing.events)):
+            tail.read()
+            if tail.events and (found := contradiction(experiment, tail.events)):
                 return found
-            growing.forget()
-            if len(growing.events) > MOST_EVENTS:
-                text = "the history is too long to be judged while it grows: the verdict comes at the end"
+            tail.forget()
+            if len(tail.events) > MOST_EVENTS:
+                text = "the history is too long to check during the run; it will be checked at the end"
                 return {"event": "unwatched", "text": text}
             time.sleep(max(LEAST_WAIT_S, (time.process_time() - began_s) / SHARE))
 
 
-def _end_with_the_run() -> None:
-    """Which holds the other end of the input."""
+def _exit_with_parent() -> None:
+    """Exits when the run closes its end of standard input."""
     os.read(sys.stdin.fileno(), 1)
     os._exit(0)
 
@@ -132,5 +130,5 @@ def _end_with_the_run() -> None:
 if __name__ == "__main__":
     tune_process()
     os.nice(19)
-    threading.Thread(target=_end_with_the_run, daemon=True).start()
-    print(msgspec.json.encode(_judge(RunFolder(Path(sys.argv[1])))).decode(), flush=True)
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
+    print(msgspec.json.encode(_check_continuously(RunFolder(Path(sys.argv[1])))).decode(), flush=True)

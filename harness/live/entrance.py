@@ -1,5 +1,4 @@
-"""Where the door of a run is, and how it is spoken to. Commands that go through it start quickly: nothing here takes
-asyncio."""
+"""The control socket's path and request encoding. Avoids asyncio so that `raftstorm do` starts quickly."""
 
 from __future__ import annotations
 
@@ -7,6 +6,7 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 import msgspec
@@ -15,15 +15,19 @@ from raftstorm.harness.errors import BadInput
 
 NAME: Final = "door"
 MOST_BYTES: Final = 64 * 1024
-"""Of a line."""
 
 
 @contextmanager
 def reachable(folder: Path) -> Iterator[str]:
-    """A short path to the door of a folder: those of sockets have 107 bytes at most."""
+    """Yields a path to the run's socket that fits the limit of about 100 bytes for Unix socket addresses."""
     path = str(folder / NAME)
-    if len(os.fsencode(path)) < 100 or not Path("/proc/self/fd").is_dir():
+    if len(os.fsencode(path)) < 100:
         yield path
+        return
+    if not Path("/proc/self/fd").is_dir():
+        with TemporaryDirectory(prefix="raftstorm-link-", dir="/tmp") as short:  # $TMPDIR itself may be too long
+            Path(short, "run").symlink_to(folder.resolve())
+            yield f"{short}/run/{NAME}"
         return
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -33,11 +37,11 @@ def reachable(folder: Path) -> Iterator[str]:
 
 
 def request(number: int, words: Sequence[str]) -> bytes:
-    """A line for the door. Raises BadInput for what no door takes."""
+    """Encodes a command as one line. Raises BadInput if the server would refuse it."""
     try:
         line = msgspec.json.encode({"id": number, "do": list(words)}) + b"\n"
     except UnicodeEncodeError as error:
-        raise BadInput("What is said has to be in UTF-8.") from error
+        raise BadInput("The command is not valid UTF-8.") from error
     if len(line) > MOST_BYTES:
-        raise BadInput(f"What is said has at most {MOST_BYTES // 1024} KiB.")
+        raise BadInput(f"The command exceeds {MOST_BYTES // 1024} KiB.")
     return line

@@ -1,4 +1,4 @@
-"""Who speaks through a run's door, from another process."""
+"""A blocking client for the control socket, and discovery of the runs in progress."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from raftstorm.harness.live.entrance import NAME, reachable, request
 from raftstorm.results.store import list_runs
 
 ANSWER_S: Final = 60.0
-"""Longer than healing may take."""
+"""Exceeds the timeout of `heal`, the slowest command."""
 
 
 class Visitor:
-    """A connection. Raises CannotRun where nobody is behind the door, or has gone."""
+    """A connection to a run. Raises CannotRun if the run is not running or ends during a request."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -31,10 +31,10 @@ class Visitor:
                 self._socket.connect(path)
         except OSError as error:
             self._socket.close()
-            raise CannotRun(f"The run {folder.name} is not going on.") from error
+            raise CannotRun(f"The run {folder.name} is not running.") from error
         self._lines = self._socket.makefile("rb")
         self._events: deque[dict[str, Any]] = deque()
-        self._asked = 0
+        self._request_id = 0
 
     def __enter__(self) -> Self:
         return self
@@ -45,7 +45,6 @@ class Visitor:
         self.close()
 
     def fileno(self) -> int:
-        """For `select`: whether something comes, or the run is over."""
         return self._socket.fileno()
 
     def close(self) -> None:
@@ -53,58 +52,58 @@ class Visitor:
         self._socket.close()
 
     def ask(self, words: Sequence[str]) -> dict[str, Any]:
-        """The answer. Raises BadInput with what was wrong, where it was."""
-        self._asked += 1
-        line = request(self._asked, words)
+        """Sends a command and returns its response. Raises BadInput if the run refuses it."""
+        self._request_id += 1
+        line = request(self._request_id, words)
         self._socket.settimeout(ANSWER_S)
         try:
             self._socket.sendall(line)
-            while (message := self._next()).get("id") != self._asked:
-                if "event" in message:  # else it answers what somebody has given up to wait for
+            while (message := self._receive()).get("id") != self._request_id:
+                if "event" in message:  # otherwise a late response to an abandoned request
                     self._events.append(message)
         except TimeoutError as error:
-            raise CannotRun(f"The run {self._folder.name} has not answered within {ANSWER_S:g} s.") from error
+            raise CannotRun(f"The run {self._folder.name} did not respond within {ANSWER_S:g} s.") from error
         except OSError as error:
-            raise CannotRun(f"The run {self._folder.name} is over.") from error
+            raise CannotRun(f"The run {self._folder.name} has ended.") from error
         if "error" in message:
             raise BadInput(message["error"])
         return message
 
     def events(self) -> Iterator[dict[str, Any]]:
-        """What happens, once `watch` was asked: until the run is over."""
+        """Yields events until the run ends. Send `watch` first."""
         self._socket.settimeout(None)
         while True:
             if self._events:
                 yield self._events.popleft()
                 continue
             try:
-                yield self._next()
+                yield self._receive()
             except OSError:
                 return
 
     @property
     def is_ahead(self) -> bool:
-        """Whether something has come that `select` does not see, since it was read with what came before."""
+        """True if messages are already buffered, which `select` would not report."""
         self._socket.settimeout(0)
         with suppress(OSError):  # reading on will raise it again
             return bool(self._events or self._lines.peek(1))
         return False
 
     def heard(self) -> list[dict[str, Any]]:
-        """What happened up to the last answer, and was not told yet."""
-        heard, self._events = list(self._events), deque()
-        return heard
+        """Returns and clears the events that arrived before the last response."""
+        events, self._events = list(self._events), deque()
+        return events
 
-    def _next(self) -> dict[str, Any]:
+    def _receive(self) -> dict[str, Any]:
         line = self._lines.readline()
         if not line.endswith(b"\n"):
-            raise ConnectionError("the door was closed")
+            raise ConnectionError("the control socket was closed")
         message: dict[str, Any] = msgspec.json.decode(line)
         return message
 
 
 def going_on(results: Path) -> list[Path]:
-    """The folders of runs that are going on, oldest first. Doors that killed runs left are taken away."""
+    """Returns the directories of runs in progress, oldest first, and removes sockets left by killed runs."""
     found = []
     for run in list_runs(results):
         if (run.path / NAME).exists():
@@ -118,7 +117,7 @@ def going_on(results: Path) -> list[Path]:
 
 
 def the_one(results: Path, run: str | None) -> Path:
-    """The run that is meant. Raises BadInput."""
+    """Returns the named run, or else the only run in progress. Raises BadInput."""
     if run is not None:
         folder = next((path for path in (Path(run), results / run) if path.is_dir()), None)
         if folder is None:
@@ -126,7 +125,9 @@ def the_one(results: Path, run: str | None) -> Path:
         return folder.resolve()
     runs = going_on(results)
     if not runs:
-        raise BadInput(f"No run in {results} is going on: start one with `raftstorm live` or `raftstorm run`.")
+        raise BadInput(f"No run in {results} is running: start one with `raftstorm live` or `raftstorm run`.")
     if len(runs) > 1:
-        raise BadInput(f"{len(runs)} runs are going on: give --run, one of {', '.join(path.name for path in runs)}.")
+        raise BadInput(
+            f"{len(runs)} runs are in progress. Choose one with --run: {', '.join(path.name for path in runs)}."
+        )
     return runs[0]

@@ -1,5 +1,4 @@
-"""Looks for contradictions while a steered run goes on: in a process of its own, which takes what nobody else needs.
-What is judged, and when, is said in early_judge.py."""
+"""Runs online_checker.py as a low-priority subprocess during a live run."""
 
 from __future__ import annotations
 
@@ -17,31 +16,31 @@ from raftstorm.results.store import RunFolder
 log = logging.getLogger("raftstorm")
 
 
-async def watch(folder: RunFolder, tell: Callable[[Mapping[str, Any]], object]) -> None:
-    """Until it is cancelled, or there is nothing more to tell. The process ends with whoever holds its input."""
+async def watch(folder: RunFolder, publish: Callable[[Mapping[str, Any]], object]) -> None:
+    """Publishes the checker's events until it exits or this task is cancelled."""
     try:
-        process = await _judging(folder)
+        process = await _start(folder)
     except OSError as error:
-        log.warning("nobody looks for contradictions meanwhile: %s", error)
+        log.warning("the online checker could not start: %s", error)
         return
     assert process.stdout is not None
     try:
         async for line in process.stdout:
-            tell(msgspec.json.decode(line))
+            publish(msgspec.json.decode(line))
         if await process.wait():
-            log.warning("nobody looks for contradictions any more: the process that did has died")
+            log.warning("the online checker died; the history will be checked at the end")
     finally:
         if process.returncode is None:
             process.kill()
             await process.wait()
 
 
-async def _judging(folder: RunFolder) -> Process:
-    with folder.log_path.open("ab") as troubles:
+async def _start(folder: RunFolder) -> Process:
+    with folder.log_path.open("ab") as log_file:
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "raftstorm.harness.live.early_judge", str(folder.path)),
             stdin=PIPE,
             stdout=PIPE,
-            stderr=troubles,
-            start_new_session=True,  # a Ctrl-C is not for it
+            stderr=log_file,
+            start_new_session=True,  # shields it from Ctrl-C
         )

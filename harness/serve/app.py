@@ -1,4 +1,4 @@
-"""Which address leads where."""
+"""The web application's routes and error pages."""
 
 from __future__ import annotations
 
@@ -24,51 +24,53 @@ from raftstorm.harness.serve.shelf import Missing, Shelf
 from raftstorm.results.errors import StoreError
 
 
-def application(shelf: Shelf, *, names: Collection[str] = (), token: str | None = None) -> ASGIApp:
+def application(
+    store: Shelf, *, names: Collection[str] = (), token: str | None = None, own_names: Collection[str] = ()
+) -> ASGIApp:
     app = Starlette(
         routes=[
             Route("/", run_list),
             Route("/compare", comparison),
             Route("/compare/courses", courses),
-            *_of_a_run("/runs/{run}"),
+            *_run_routes("/runs/{run}"),
             Route("/failures/", failures),
             Route("/failures/one", one_failure),
             Route("/nights/", nights),
             Route("/nights/{night}/", one_night),
             Route("/nights/{night}/index.html", morning),
-            *_of_a_run("/nights/{night}/{room}/{run}"),
+            *_run_routes("/nights/{night}/{directory}/{run}"),
             Mount("/static/shared", StaticFiles(directory=SHARED)),
             Mount("/static", StaticFiles(directory=HERE / "static")),
         ],
-        exception_handlers={StoreError: _trouble, HTTPException: _nowhere},
+        exception_handlers={StoreError: _store_error, HTTPException: _http_error},
     )
-    app.router.redirect_slashes = False  # to an absolute address, which a proxy may know by another name
-    app.state.shelf = shelf
-    return Guard(app, names=names, token=token)
+    app.router.redirect_slashes = False  # Starlette's redirect is absolute, which breaks behind a proxy
+    app.state.store = store
+    return Guard(app, names=names, token=token, own_names=own_names)
 
 
-def _of_a_run(address: str) -> list[Route]:
+def _run_routes(prefix: str) -> list[Route]:
     return [
-        Route(address, _with_slash),
-        Route(f"{address}/", watching.one_run),
-        Route(f"{address}/events", watching.events),
-        Route(f"{address}/report.html", one_run.report),
-        Route(f"{address}/comments", one_run.comments),
-        Route(f"{address}/comments", one_run.comment, methods=["POST"]),
+        Route(prefix, _with_slash),
+        Route(f"{prefix}/", watching.one_run),
+        Route(f"{prefix}/events", watching.events),
+        Route(f"{prefix}/report.html", one_run.report),
+        Route(f"{prefix}/comments", one_run.comments),
+        Route(f"{prefix}/comments", one_run.comment, methods=["POST"]),
     ]
 
 
 def _with_slash(request: Request) -> Response:
-    """What links in the page are relative to."""
+    """Adds the trailing slash that the page's relative links depend on."""
     return RedirectResponse(f"{request.url.path.rpartition('/')[2]}/", 301)
 
 
-def _trouble(request: Request, error: Exception) -> Response:
+def _store_error(request: Request, error: Exception) -> Response:
     status = HTTPStatus.NOT_FOUND if isinstance(error, Missing) else HTTPStatus.BAD_REQUEST
-    return rendered(request, "trouble.html.j2", status, said=str(error))
+    return rendered(request, "error.html.j2", status, message=str(error))
 
 
-def _nowhere(request: Request, error: Exception) -> Response:
+def _http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
-    said = "There is nothing at this address." if error.status_code == HTTPStatus.NOT_FOUND else f"{error.detail}."
-    return rendered(request, "trouble.html.j2", error.status_code, said=said)
+    message = "Page not found." if error.status_code == HTTPStatus.NOT_FOUND else f"{error.detail}."
+    return rendered(request, "error.html.j2", error.status_code, message=message)

@@ -1,4 +1,4 @@
-"""What stands in addresses and forms: filters, and the place in a run that a comment is pinned to."""
+"""Parses query strings and forms: run filters, and the time range or operation that a comment is pinned to."""
 
 from __future__ import annotations
 
@@ -17,30 +17,29 @@ from raftstorm.results.index import Filters
 FILTERS: Final = ("text", "system", "workload", "place", "verdict", "rule", "commit", "since", "until")
 LARGEST_FORM: Final = 256 * 1024
 AROUND_S: Final = 0.5
-"""What is shown before and after a single moment."""
-_STRETCH: Final = re.compile(r"(\d+(?:\.\d+)?)(?:-(\d+(?:\.\d+)?))?")
+"""The margin shown around a comment that is pinned to a single instant."""
+_TIME_RANGE: Final = re.compile(r"(\d+(?:\.\d+)?)(?:-(\d+(?:\.\d+)?))?")
 
 
-def filters(asked: Mapping[str, str]) -> Filters:
-    """Those that are empty leave all."""
-    given = {name: value for name in FILTERS if (value := asked.get(name, "").strip())}
-    seed = asked.get("seed", "").strip()
+def filters(query: Mapping[str, str]) -> Filters:
+    """Reads the filters from a query string, ignoring empty ones."""
+    given = {name: value for name in FILTERS if (value := query.get(name, "").strip())}
+    seed = query.get("seed", "").strip()
     return Filters(**given, seed=int(seed) if re.fullmatch(r"-?\d{1,18}", seed) else None)
 
 
-def address(asked: Filters, **others: str | int) -> str:
-    """The same filters as the end of an address."""
-    given = {name: getattr(asked, name) for name in (*FILTERS, "seed") if getattr(asked, name) not in (None, "")}
+def address(filters: Filters, **others: str | int) -> str:
+    given = {name: getattr(filters, name) for name in (*FILTERS, "seed") if getattr(filters, name) not in (None, "")}
     return f"?{urlencode(given | others)}" if given or others else "?"
 
 
 async def form(request: Request) -> dict[str, str]:
-    """The fields of a posted form. Raises StoreError."""
+    """Returns the fields of a posted form. Raises StoreError if it is too large or malformed."""
     body = b""
     async for part in request.stream():
         body += part
         if len(body) > LARGEST_FORM:
-            raise StoreError(f"A form has at most {LARGEST_FORM // 1024} KiB.")
+            raise StoreError(f"The form exceeds {LARGEST_FORM // 1024} KiB.")
     try:
         fields = parse_qs(body.decode(), keep_blank_values=True, errors="strict", max_num_fields=20)
     except ValueError as error:
@@ -55,14 +54,14 @@ class Pin(NamedTuple):
 
 
 def pin(fields: Mapping[str, str]) -> Pin:
-    """From "61.7" or "61.70-61.82", and an operation's number. Raises StoreError."""
+    """Parses a time ("61.7" or "61.70-61.82") and an operation index. Raises StoreError."""
     time, operation = (fields.get(name, "").strip() for name in ("t", "op"))
-    stretch = _STRETCH.fullmatch(time)
-    if time and stretch is None:
-        raise StoreError(f"{time!r} is no time of the run: seconds are wanted, as in 61.7 or 61.70-61.82.")
+    time_range = _TIME_RANGE.fullmatch(time)
+    if time and time_range is None:
+        raise StoreError(f"{time!r} is not a valid time: enter seconds, such as 61.7 or 61.70-61.82.")
     if operation and not re.fullmatch(r"\d{1,15}", operation):
-        raise StoreError(f"{operation!r} is no operation: its number is wanted, as in 9947.")
-    begin, end = stretch.groups() if stretch else (None, None)
+        raise StoreError(f"{operation!r} is not a valid operation: enter its number, such as 9947.")
+    begin, end = time_range.groups() if time_range else (None, None)
     return Pin(
         None if begin is None else float(begin),
         None if end is None else float(end),
@@ -71,7 +70,7 @@ def pin(fields: Mapping[str, str]) -> Pin:
 
 
 def place(comment: Comment) -> str:
-    """What a comment is pinned to, as the report's address has it: t=61.70-61.82&op=9947."""
+    """Returns the report's URL fragment for a comment's pin, such as t=61.70-61.82&op=9947."""
     parts = []
     if comment.from_s is not None and math.isfinite(comment.from_s):
         begin, end = comment.from_s, comment.to_s

@@ -1,4 +1,4 @@
-"""Two runs beside each other: the same rows that `raftstorm compare` prints, and both over one time axis."""
+"""The page that compares two runs: the rows of `raftstorm compare` and a shared timeline."""
 
 from __future__ import annotations
 
@@ -14,23 +14,22 @@ from raftstorm.results.store import RunFolder
 
 
 def comparison(request: Request) -> Response:
-    """Raises StoreError."""
-    one, other = (read_side(folder) for folder in _both(request))
-    asked = request.query_params.getlist("run")
-    return rendered(request, "compare.html.j2", sides=(one, other), asked=asked, parts=compare(one, other))
+    one, other = (read_side(folder) for folder in _selected_runs(request))
+    locations = request.query_params.getlist("run")
+    return rendered(request, "compare.html.j2", sides=(one, other), locations=locations, parts=compare(one, other))
 
 
 def courses(request: Request) -> Response:
-    """For our scripts, which ask for it once the page is there: it takes the whole histories. Raises StoreError."""
+    """Returns both timelines as JSON. The page loads them separately because they require the full histories."""
     from raftstorm.results.compare.course import course
 
-    told = [course(folder.path) for folder in _both(request)]
-    return Response(msgspec.json.encode(told), media_type="application/json")
+    data = [course(folder.path) for folder in _selected_runs(request)]
+    return Response(msgspec.json.encode(data), media_type="application/json")
 
 
-def _both(request: Request) -> tuple[RunFolder, RunFolder]:
-    shelf: Shelf = request.app.state.shelf
-    asked = request.query_params.getlist("run")
-    if len(asked) != 2:
-        raise StoreError("Two runs can be compared: tick them in a list.")
-    return shelf.asked(asked[0]), shelf.asked(asked[1])
+def _selected_runs(request: Request) -> tuple[RunFolder, RunFolder]:
+    store: Shelf = request.app.state.store
+    locations = request.query_params.getlist("run")
+    if len(locations) != 2:
+        raise StoreError("Select exactly two runs to compare.")
+    return store.asked(locations[0]), store.asked(locations[1])

@@ -1,4 +1,4 @@
-"""What failed, over all runs and nights: each failure with its own page."""
+"""The list of distinct failures across all runs and nightly results, and the page for each failure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MOST_RUNS: Final = 200
 
 
 class Seen(NamedTuple):
-    """In runs, in nights, or in both."""
+    """A failure's occurrences in individual runs, nightly runs, or both."""
 
     failure: Failure
     runs: Known | None
@@ -29,19 +29,19 @@ class Seen(NamedTuple):
 
     @property
     def text(self) -> str:
-        return max(self._both, key=lambda one: one.last_seen).text
+        return max(self._sources, key=lambda one: one.last_seen).text
 
     @property
     def first_seen(self) -> str:
-        return min(one.first_seen for one in self._both)
+        return min(one.first_seen for one in self._sources)
 
     @property
     def last_seen(self) -> str:
-        return max(one.last_seen for one in self._both)
+        return max(one.last_seen for one in self._sources)
 
     @property
     def times(self) -> int:
-        """How many runs showed it."""
+        """The number of runs that showed the failure."""
         return (len(self.runs.runs) if self.runs else 0) + (self.nights.seen if self.nights else 0)
 
     @property
@@ -49,44 +49,43 @@ class Seen(NamedTuple):
         return urlencode(msgspec.structs.asdict(self.failure))
 
     @property
-    def _both(self) -> list[Known | FailureHistory]:
+    def _sources(self) -> list[Known | FailureHistory]:
         return [one for one in (self.runs, self.nights) if one is not None]
 
 
 class Group(NamedTuple):
-    """Failures of a system that come of one broken rule: a stale read, a lost write, what the simulator saw."""
+    """The failures of one system that violate the same invariant."""
 
     clearest: Seen
     others: list[Seen]
 
 
 def failures(request: Request) -> Response:
-    shelf: Shelf = request.app.state.shelf
-    with shelf.index() as index:
+    store: Shelf = request.app.state.store
+    with store.index() as index:
         in_runs = index.failures()
     return rendered(
-        request, "failures.html.j2", groups=_grouped(_joined(in_runs, failure_histories(shelf.all_nights())))
+        request, "failures.html.j2", groups=_group_by_invariant(_merge(in_runs, failure_histories(store.all_nights())))
     )
 
 
 def one_failure(request: Request) -> Response:
-    """Raises Missing."""
-    shelf: Shelf = request.app.state.shelf
-    asked = request.query_params
-    failure = Failure(*(asked.get(name, "") for name in Failure.__struct_fields__))
+    store: Shelf = request.app.state.store
+    query = request.query_params
+    failure = Failure(*(query.get(name, "") for name in Failure.__struct_fields__))
     filters = Filters(system=failure.system, rule=failure.rule or failure.kind)
-    with shelf.index() as index:
+    with store.index() as index:
         in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]
         names = {name for one in in_runs for name in one.runs[-MOST_RUNS:]}
         found = [run for run in index.runs(filters) if run.name in names][::-1]
-    seen = _joined(in_runs, [one for one in failure_histories(shelf.all_nights()) if one.failure == failure])
+    seen = _merge(in_runs, [one for one in failure_histories(store.all_nights()) if one.failure == failure])
     if not seen:
         raise Missing("No run has shown this failure.")
     return rendered(
         request,
         "failure.html.j2",
         seen=seen[0],
-        rows=rows(shelf, found, filters),
+        rows=rows(store, found, filters),
         words=[],
         first=False,
         total=0,
@@ -94,9 +93,8 @@ def one_failure(request: Request) -> Response:
     )
 
 
-def _grouped(seen: Sequence[Seen]) -> list[Group]:
-    """The clearest is the one that most runs showed, and rather one that clients saw. Where no rule is known, each
-    stands alone."""
+def _group_by_invariant(seen: Sequence[Seen]) -> list[Group]:
+    """Groups failures by invariant, if known. The most frequent one leads, and client-visible ones win ties."""
     groups: dict[object, list[Seen]] = {}
     for one in seen:
         groups.setdefault((one.failure.system, one.failure.rule) if one.failure.rule else one.failure, []).append(one)
@@ -104,8 +102,8 @@ def _grouped(seen: Sequence[Seen]) -> list[Group]:
     return [Group(first, others) for first, *others in ranked]
 
 
-def _joined(in_runs: Sequence[Known], in_nights: Sequence[FailureHistory]) -> list[Seen]:
-    """The most recently seen first."""
+def _merge(in_runs: Sequence[Known], in_nights: Sequence[FailureHistory]) -> list[Seen]:
+    """Merges the occurrences from both sources, most recent first."""
     runs = {one.failure: one for one in in_runs}
     nights = {one.failure: one for one in in_nights}
     both = [Seen(failure, runs.get(failure), nights.get(failure)) for failure in [*dict.fromkeys([*runs, *nights])]]

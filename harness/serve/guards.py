@@ -1,11 +1,9 @@
-"""Who may ask, and what a page may do.
+"""Access control and security headers for the web server.
 
-A browser on this machine asks in the name of every page that it shows. So a name that somebody else's DNS server leads
-here is refused (it would make their page one of ours), and so is what another site's page posts. Where more than this
-machine can ask, a token is wanted: from a link that is opened once and leaves a cookie, or in a header.
+Unknown host names are refused to prevent DNS rebinding, and cross-origin POSTs to prevent request forgery. A server
+that other machines can reach requires a token, in a header or in a link that sets a cookie.
 
-Users' text is escaped. If some ever got through, the policy of each page lets only our own scripts run, and nothing be
-fetched from elsewhere.
+User text is escaped. As a second defence, the content security policy allows only our own scripts and resources.
 """
 
 from __future__ import annotations
@@ -15,7 +13,7 @@ import ipaddress
 import secrets
 from collections.abc import Collection
 from typing import Final
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlencode
 
 from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
@@ -32,12 +30,18 @@ COOKIE_S: Final = 180 * 24 * 3600
 
 
 class Guard:
-    """`names`: by which this server may be called, beside addresses in numbers, which no DNS server can fake. `token`:
-    None where everybody who gets here may ask."""
+    """Checks the host, token and origin of each request.
 
-    def __init__(self, app: ASGIApp, *, names: Collection[str], token: str | None) -> None:
+    IP addresses, the machine's `own_names` and the user's additional `names` are valid hosts. A `token` of None
+    disables authentication.
+    """
+
+    def __init__(
+        self, app: ASGIApp, *, names: Collection[str], token: str | None, own_names: Collection[str] = ()
+    ) -> None:
         self._app = app
-        self._names = {"localhost", *(name.lower() for name in names)}
+        self._names = {_host(name) for name in ("localhost", *own_names, *names)}
+        self._proxies = {name.lower() for name in names}
         self._token = token
         self._cookie = None if token is None else hashlib.sha256(f"raftstorm cookie {token}".encode()).hexdigest()
 
@@ -45,53 +49,56 @@ class Guard:
         if scope["type"] != "http":
             return
         request = Request(scope, receive)
-        answer = self._misdirected(request) or self._stranger(request) or self._foreign_post(request)
-        await (answer or self._app)(scope, receive, _careful(send))
+        response = self._check_host(request) or self._check_token(request) or self._check_origin(request)
+        await (response or self._app)(scope, receive, _add_security_headers(send))
 
-    def _misdirected(self, request: Request) -> Response | None:
+    def _check_host(self, request: Request) -> Response | None:
         name = _host(request.headers.get("host", ""))
         if name in self._names or _is_address(name):
             return None
         return PlainTextResponse(
-            f"This server does not go by the name {name!r}. If it should, start it with --name {name}\n",
+            f"Unknown host name {name!r}. To allow it, start the server with --name {name}\n",
             421,
         )
 
-    def _stranger(self, request: Request) -> Response | None:
+    def _check_token(self, request: Request) -> Response | None:
         if self._token is None or self._cookie is None:
             return None
         if TOKEN in request.query_params:
-            if _same(request.query_params[TOKEN], self._token):
-                return _welcome(request, self._cookie)
-        elif self._is_known(request, self._token, self._cookie):
+            if _secrets_match(request.query_params[TOKEN], self._token):
+                return _log_in(request, self._cookie)
+        elif self._is_authenticated(request, self._token, self._cookie):
             return None
         return PlainTextResponse(
-            "This server wants its token: open the link that it showed when it was started, "
+            "A token is required: open the link that the server printed at startup, "
             "or send the header Authorization: Bearer TOKEN.\n",
             401,
             {"WWW-Authenticate": "Bearer"},
         )
 
-    def _is_known(self, request: Request, token: str, cookie: str) -> bool:
+    def _is_authenticated(self, request: Request, token: str, cookie: str) -> bool:
         sent = request.headers.get("authorization", "")
-        return _same(request.cookies.get(_cookie_name(request), ""), cookie) or _same(sent, f"Bearer {token}")
+        return _secrets_match(request.cookies.get(_cookie_name(request), ""), cookie) or _secrets_match(
+            sent, f"Bearer {token}"
+        )
 
-    def _foreign_post(self, request: Request) -> Response | None:
-        """Browsers say where a post comes from. Who says nothing is no browser, and acts in nobody else's name."""
+    def _check_origin(self, request: Request) -> Response | None:
+        """Refuses cross-origin writes. A request with neither header does not come from a browser."""
         if request.method in ("GET", "HEAD"):
             return None
         site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
         if site == "same-origin" or (site is None and origin is None):
             return None
         if site is None and origin is not None:
-            theirs = urlsplit(origin)
-            if theirs.netloc.lower() == request.headers.get("host", "").lower() or theirs.hostname in self._names:
+            source, target = origin.partition("://")[2].lower(), request.headers.get("host", "").lower()
+            via_proxy = source in self._proxies and _host(source) != _host(target)  # the proxy has rewritten Host
+            if source == target or via_proxy:
                 return None
-        return PlainTextResponse("Only this server's own pages may post here.\n", 403)
+        return PlainTextResponse("Cross-origin requests are not allowed.\n", 403)
 
 
 def _host(header: str) -> str:
-    """Without the port."""
+    """Returns the normalized host name without its port."""
     name = header[1:].partition("]")[0] if header.startswith("[") else header.rpartition(":")[0] or header
     return name.lower().rstrip(".")
 
@@ -104,25 +111,25 @@ def _is_address(name: str) -> bool:
     return True
 
 
-def _same(one: str, other: str) -> bool:
+def _secrets_match(one: str, other: str) -> bool:
     return secrets.compare_digest(one.encode("utf-8", "replace"), other.encode("utf-8", "replace"))
 
 
 def _cookie_name(request: Request) -> str:
-    """Servers on other ports of the same machine get the same cookies."""
+    """Includes the port, since browsers share cookies between all ports of a host."""
     return f"{COOKIE}-{request.url.port or 0}"
 
 
-def _welcome(request: Request, cookie: str) -> Response:
-    """To the same address without the token, which then is in nobody's bookmarks."""
+def _log_in(request: Request, cookie: str) -> Response:
+    """Sets the cookie and redirects to the URL without the token, to keep it out of bookmarks."""
     rest = urlencode([(name, value) for name, value in parse_qsl(request.url.query) if name != TOKEN])
-    answer = RedirectResponse(f"?{rest}" if rest else request.url.path.rpartition("/")[2] or "./", 303)
-    answer.set_cookie(_cookie_name(request), cookie, COOKIE_S, httponly=True, samesite="lax")
-    return answer
+    response = RedirectResponse(f"?{rest}" if rest else request.url.path.rpartition("/")[2] or "./", 303)
+    response.set_cookie(_cookie_name(request), cookie, COOKIE_S, httponly=True, samesite="lax")
+    return response
 
 
-def _careful(send: Send) -> Send:
-    async def sent(message: Message) -> None:
+def _add_security_headers(send: Send) -> Send:
+    async def send_with_headers(message: Message) -> None:
         if message["type"] == "http.response.start":
             headers = MutableHeaders(scope=message)
             headers.setdefault("Content-Security-Policy", PAGE_POLICY)
@@ -131,4 +138,4 @@ def _careful(send: Send) -> Send:
             headers["Referrer-Policy"] = "same-origin"
         await send(message)
 
-    return sent
+    return send_with_headers

@@ -1,4 +1,4 @@
-"""Nights: a grid of cells by dates, and each night with what it told in the morning."""
+"""The pages for nightly results: a grid of cells by date, and each result's summary and runs."""
 
 from __future__ import annotations
 
@@ -20,29 +20,28 @@ MORNING_POLICY: Final = (
 
 
 def nights(request: Request) -> Response:
-    """The newest first."""
-    shelf: Shelf = request.app.state.shelf
-    newest = shelf.all_nights()[-MOST_NIGHTS:]
+    store: Shelf = request.app.state.store
+    newest = store.all_nights()[-MOST_NIGHTS:]
     lines = [line._replace(results=line.results[::-1]) for line in cell_histories(newest)]
-    return rendered(request, "nights.html.j2", nights=newest[::-1], lines=lines, folder=str(shelf.nights))
+    return rendered(request, "nights.html.j2", nights=newest[::-1], lines=lines, folder=str(store.nights))
 
 
 def one_night(request: Request) -> Response:
-    """All of its runs, or those of a cell; or, where nobody asks for runs, what it told in the morning."""
-    shelf: Shelf = request.app.state.shelf
-    folder = shelf.night(request.path_params["night"])
+    """Shows a result's summary, or its runs if a cell is selected or there is no summary yet."""
+    store: Shelf = request.app.state.store
+    folder = store.night(request.path_params["night"])
     night, cell = read_result(folder), request.query_params.get("cell")
     runs = [run for run in night.runs if cell in (None, run.cell)]
     failing_first = sorted(runs, key=lambda run: (not run.failures, run.outcome == "valid"))
-    has_morning = cell is None and (folder / "index.html").is_file()
-    return rendered(request, "night.html.j2", night=night, cell=cell, runs=failing_first, has_morning=has_morning)
+    has_summary = cell is None and (folder / "index.html").is_file()
+    return rendered(request, "night.html.j2", night=night, cell=cell, runs=failing_first, has_summary=has_summary)
 
 
 def morning(request: Request) -> Response:
-    """The night's own page. Its links open in the place of ours, not within the frame."""
-    shelf: Shelf = request.app.state.shelf
-    page = content(shelf.night(request.path_params["night"]), "index.html")
+    """Serves the stored index.html, with links that open outside its frame."""
+    store: Shelf = request.app.state.store
+    page = content(store.night(request.path_params["night"]), "index.html")
     if page is None:
-        raise Missing("This night has not told anything yet.")
-    whole = page.replace(b"<a href=", b'<a target="_top" href=')
-    return HTMLResponse(whole, headers={"Content-Security-Policy": MORNING_POLICY})
+        raise Missing("This nightly run has no summary yet.")
+    html = page.replace(b"<a href=", b'<a target="_top" href=')
+    return HTMLResponse(html, headers={"Content-Security-Policy": MORNING_POLICY})

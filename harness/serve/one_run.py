@@ -1,8 +1,7 @@
-"""A run's page: its report in a frame, and what people say about it beside that.
+"""A finished run's page: its report in a frame, with comments next to it.
 
-The report stays the file that it is. It may come from any machine, so the browser is told to take it for a page of
-nobody's: it runs its scripts, and reaches neither our pages, nor their cookies, nor any host. What it shows, and what
-our page asks it to show, they tell each other in messages, by a script that is put before its own (static/bridge.js).
+The report may come from any machine, so it is sandboxed: its scripts run, but cannot reach our pages, cookies or the
+network. An injected script (static/bridge.js) keeps the report's view and the page's URL in sync.
 """
 
 from __future__ import annotations
@@ -31,10 +30,10 @@ LOOKED_AT: Final = 4096
 
 
 def folder(request: Request) -> RunFolder:
-    """Raises Missing."""
-    shelf: Shelf = request.app.state.shelf
+    """Returns the run named in the URL. Raises NotFound."""
+    store: Shelf = request.app.state.store
     name, night = request.path_params["run"], request.path_params.get("night")
-    return shelf.run(name) if night is None else shelf.run_of_night(night, request.path_params["room"], name)
+    return store.run(name) if night is None else store.run_of_night(night, request.path_params["directory"], name)
 
 
 def one_run(request: Request) -> Response:
@@ -45,12 +44,11 @@ def one_run(request: Request) -> Response:
 
 
 def comments(request: Request) -> Response:
-    """For our scripts: the comments alone."""
+    """Returns only the comments, for the page's periodic refresh."""
     return _page(request, folder(request), "comments.html.j2")
 
 
 async def comment(request: Request) -> Response:
-    """Says something about the run."""
     fields = await asked.form(request)
     pin = asked.pin(fields)
     add_comment(folder(request).path, fields.get("text", ""), by=fields.get("by", ""), **pin._asdict())
@@ -58,31 +56,33 @@ async def comment(request: Request) -> Response:
 
 
 def _page(request: Request, run: RunFolder, template: str) -> Response:
-    said = [(one, asked.place(one)) for one in read_comments(run.path)]
-    kept_by = [request.path_params[name] for name in ("night", "room") if name in request.path_params]
-    return rendered(request, template, run=read(run).entry, said=said, place="/".join([*kept_by, run.name]))
+    pinned_comments = [(one, asked.place(one)) for one in read_comments(run.path)]
+    parents = [request.path_params[name] for name in ("night", "directory") if name in request.path_params]
+    return rendered(
+        request, template, run=read(run).entry, pinned_comments=pinned_comments, location="/".join([*parents, run.name])
+    )
 
 
 def report(request: Request) -> Response:
-    """The run's own file; where there is none, as of a run that nobody has judged yet, what can be said of it."""
+    """Serves the stored report, or renders one if the run has none yet."""
     run = folder(request)
-    page = content(run.path, run.report_path.name) or _rendered(run)
+    page = content(run.path, run.report_path.name) or _render_report(run)
     before, head, rest = page[:LOOKED_AT].partition(HEAD)
-    whole = b"".join([before, head, _bridge(), rest, page[LOOKED_AT:]]) if head else page
-    return HTMLResponse(whole, headers={"Content-Security-Policy": REPORT_POLICY})
+    html = b"".join([before, head, _bridge(), rest, page[LOOKED_AT:]]) if head else page
+    return HTMLResponse(html, headers={"Content-Security-Policy": REPORT_POLICY})
 
 
-def _rendered(run: RunFolder) -> bytes:
-    from raftstorm.results.report.page import page  # half a second, and seldom needed
+def _render_report(run: RunFolder) -> bytes:
+    from raftstorm.results.report.page import page  # slow to import, and rarely needed
     from raftstorm.results.report.source import read as material
 
     try:
         return page(material(run.path)).encode("utf-8", "replace")
-    except OSError as error:  # somebody removes or copies it just now
-        raise StoreError(f"The run {run.name} cannot be read just now: {error.strerror}.") from error
+    except OSError as error:  # the run is being copied or removed
+        raise StoreError(f"The run {run.name} cannot be read: {error.strerror}.") from error
 
 
 @cache
 def _bridge() -> bytes:
-    """It stands before the report's own policy, which would not let it run."""
+    """Returns the bridge script. It must precede the report's own security policy, which would block it."""
     return b"<script>" + (HERE / "static" / "bridge.js").read_bytes() + b"</script>"

@@ -1,4 +1,4 @@
-"""Pages from templates. Every value is escaped, and stripped of characters that a page would obey."""
+"""Renders page templates. All values are escaped and stripped of control characters."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from raftstorm.results.text import for_terminal
 
 HERE: Final = Path(__file__).parent
 SHARED: Final = Path(report.__file__).parent / "shared"
-"""Colours and timelines, which reports have too."""
+"""The styles and timeline scripts shared with reports."""
 LONGEST: Final = 300
-"""Of a text in a list, which shows two lines of it."""
+"""The maximum length of a text in a list, which shows two lines of it."""
 
 
 def rendered(request: Request, template: str, status: int = 200, **values: Any) -> HTMLResponse:
-    """`up` leads from the page to the first one, wherever a proxy has put that."""
+    """Renders a template. Its variable `up` is the relative path to the site root."""
     up = "../" * (request.url.path.count("/") - 1)
     return HTMLResponse(_environment().get_template(template).render(up=up, **values), status)
 
@@ -43,18 +43,18 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters |= {"plain": plain, "lines": for_terminal, "moment": moment}
-    environment.globals |= {"symbols": SYMBOLS, "marked": marked}
+    environment.filters |= {"plain": plain, "lines": for_terminal, "time": moment}
+    environment.globals |= {"symbols": SYMBOLS, "highlight": marked}
     return environment
 
 
 def moment(time: str) -> str:
-    """2026-12-24 18:05, from ISO 8601."""
+    """Formats an ISO 8601 time as 2026-12-24 18:05."""
     return plain(time[:16].replace("T", " "), 16)
 
 
 def marked(text: str, words: Sequence[str]) -> Markup:
-    """With the words that were searched for marked, where they stand in it."""
+    """Escapes the text and marks the search terms in it."""
     text = plain(text, LONGEST)
     if not words:
         return escape(text)
@@ -62,7 +62,7 @@ def marked(text: str, words: Sequence[str]) -> Markup:
     for found in _any_of(tuple(words)).finditer(text):
         parts.append(f"{html.escape(text[end : found.start()])}<mark>{html.escape(found[0])}</mark>")
         end = found.end()
-    return Markup("".join([*parts, html.escape(text[end:])]))  # all of it is escaped, at a tenth of the time
+    return Markup("".join([*parts, html.escape(text[end:])]))  # ten times faster than Markup.join
 
 
 @lru_cache(16)

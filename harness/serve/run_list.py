@@ -1,4 +1,4 @@
-"""The list of runs, filtered and searched. The filters stand in the address, so that it can be sent to others."""
+"""The searchable list of runs. Filters are part of the URL, so that a search can be shared."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ MOST_TOLD: Final = 2
 
 class Row(NamedTuple):
     run: Entry
-    told: list[ObservedFailure]
-    """The failures that were searched for, else the first ones."""
-    goes_on: bool
+    failures: list[ObservedFailure]
+    """The failures that best match the search."""
+    running: bool
 
 
 def run_list(request: Request) -> Response:
-    """The whole page; or, for our scripts, what they put in it: `part` says how many rows are there already."""
-    shelf: Shelf = request.app.state.shelf
+    """Renders the page, or only the table rows from offset `part` if that parameter is given."""
+    store: Shelf = request.app.state.store
     filters = asked.filters(request.query_params)
     part = request.query_params.get("part", "")
     skip = int(part) if part.isdecimal() and len(part) < 10 else 0
-    with shelf.index() as index:
+    with store.index() as index:
         found = index.runs(filters, newest=AT_ONCE, skip=skip)[::-1]
         counts = index.counts(filters)
         choices = {} if part else index.choices()
@@ -44,7 +44,7 @@ def run_list(request: Request) -> Response:
     return rendered(
         request,
         "rows.html.j2" if part else "runs.html.j2",
-        rows=rows(shelf, found, filters),
+        rows=rows(store, found, filters),
         words=terms(filters.text),
         counts=counts,
         only={verdict.value: asked.address(replace(filters, verdict=verdict.value)) for verdict in Verdict},
@@ -56,28 +56,33 @@ def run_list(request: Request) -> Response:
         choices=choices,
         options=options,
         is_empty=is_empty,
-        folder=str(shelf.runs),
+        folder=str(store.runs),
     )
 
 
-def rows(shelf: Shelf, found: Iterable[Entry], filters: Filters) -> list[Row]:
+def rows(store: Shelf, found: Iterable[Entry], filters: Filters) -> list[Row]:
     words = terms(filters.text)
     return [
-        Row(run, _told(run, words, filters), run.verdict is None and is_going_on(RunFolder(shelf.runs / run.name)))
+        Row(
+            run,
+            _best_matches(run, words, filters),
+            run.verdict is None
+            and is_going_on(RunFolder((store.nights if "/" in run.name else store.runs) / run.name)),
+        )
         for run in found
     ]
 
 
-def _told(run: Entry, words: list[str], filters: Filters) -> list[ObservedFailure]:
-    def fits(seen: ObservedFailure) -> tuple[bool, int]:
+def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[ObservedFailure]:
+    def rank(seen: ObservedFailure) -> tuple[bool, int]:
         text = seen.text.lower()
         rule = filters.rule in (None, seen.failure.rule, seen.failure.kind)
         return not rule, -sum(word.lower() in text for word in words)
 
-    return sorted(run.failures, key=fits)[:MOST_TOLD]
+    return sorted(run.failures, key=rank)[:MOST_TOLD]
 
 
 def options(choices: dict[str, list[str]], name: str, chosen: str | None) -> list[str]:
-    """Of a filter: also one that somebody's address asks for, and that no run has any more."""
+    """Lists a filter's options, including a selected value that no run has any more."""
     known = [*Verdict] if name == "verdict" else choices.get(name, [])
     return known if chosen is None or chosen in known else [chosen, *known]

@@ -1,4 +1,4 @@
-"""The folders that are served. What is in an address never leads out of them."""
+"""Looks up the runs and nightly results being served. No URL can reach a file outside their directories."""
 
 from __future__ import annotations
 
@@ -11,18 +11,17 @@ from typing import Final
 
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Index
+from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
 from raftstorm.results.store import LATEST, RunFolder, is_run, list_runs
 
 FRESH_S: Final = 1.0
 PATIENCE_S: Final = 0.3
-"""Whoever types does not wait longer for runs that have just come."""
-ROOMS: Final = ("runs", "small", "failures")
-"""Of a night: where folders of runs are."""
+"""How long a search waits for an index update before it uses slightly stale data."""
 
 
 class Missing(StoreError):
-    """There is nothing at that address."""
+    """The requested run, result or failure does not exist."""
 
 
 class Shelf:
@@ -36,43 +35,45 @@ class Shelf:
 
     @contextmanager
     def index(self) -> Iterator[Index]:
-        """As the folders are now, or were a moment ago. Raises StoreError."""
-        self._look_again()
-        with Index(self.runs) as index:
+        """Opens the run index after starting a background update. Raises StoreError."""
+        self._refresh()
+        with Index(self.runs, nightly=self.nights) as index:
             yield index
 
-    def _look_again(self) -> None:
+    def _refresh(self) -> None:
         if self._reading is None or (self._reading.done() and time.monotonic() - self._read_at > FRESH_S):
             self._reading = self._reader.submit(self._update)
         wait([self._reading], PATIENCE_S)
 
     def _update(self) -> None:
-        with Index(self.runs) as index:
+        with Index(self.runs, nightly=self.nights) as index:
             index.update()
         self._read_at = time.monotonic()
 
     def run(self, name: str) -> RunFolder:
-        """Raises Missing."""
         if name == LATEST and (runs := list_runs(self.runs)):
             return runs[-1]
         return _run(self.runs, name)
 
-    def asked(self, place: str) -> RunFolder:
-        """By its name, or by NIGHT/ROOM/NAME, as forms and addresses have it. Raises Missing."""
-        night, _, rest = place.partition("/")
-        return self.run_of_night(night, *rest.split("/", 1)) if "/" in rest else self.run(place)
+    def asked(self, location: str) -> RunFolder:
+        """Finds a run by NAME, or a nightly run by RESULT/SUBDIRECTORY/NAME. Raises NotFound."""
+        night, _, rest = location.partition("/")
+        return self.run_of_night(night, *rest.split("/", 1)) if "/" in rest else self.run(location)
 
-    def run_of_night(self, night: str, room: str, name: str) -> RunFolder:
-        """Raises Missing. A night's artefact has copies of its runs: what is said is kept with the run itself."""
+    def run_of_night(self, night: str, directory: str, name: str) -> RunFolder:
+        """Finds a nightly run. A copy in failures/ resolves to its original, so that they share comments."""
         folder = self.night(night)
-        if room not in ROOMS:
-            raise Missing(f"The night {night} keeps no runs in {room!r}.")
-        return _run(folder / (ROOMS[0] if _within(folder / ROOMS[0], name) else room), name)
+        if directory not in NIGHTLY_RUN_DIRECTORIES or (folder / directory).is_symlink():
+            raise Missing(f"The nightly result {night} has no runs in {directory!r}.")
+        is_copy = directory == "failures" and _subdirectory(folder, "runs") and _subdirectory(folder / "runs", name)
+        return _run(folder / ("runs" if is_copy else directory), name)
 
     def all_nights(self) -> list[NightlyResult]:
-        """Those that can be read, oldest first. Journals that have not changed are not read again."""
+        """Returns the readable nightly results, oldest first. Unchanged journals are cached."""
         read: dict[Path, tuple[object, NightlyResult]] = {}
         for folder in sorted(self.nights.iterdir()) if self.nights.is_dir() else []:
+            if folder.is_symlink():  # `latest` would count the newest result twice
+                continue
             with suppress(OSError, StoreError):
                 stamps = [_stamp(folder / name) for name in (JOURNAL, SHRUNK, PAIRS)]
                 known = self._nights.get(folder)
@@ -81,9 +82,8 @@ class Shelf:
         return sorted((night for _, night in read.values() if night.runs), key=lambda night: night.began)
 
     def night(self, name: str) -> Path:
-        """Raises Missing."""
-        if (folder := _within(self.nights, name)) is None:
-            raise Missing(f"There is no night {name!r}.")
+        if (folder := _subdirectory(self.nights, name)) is None:
+            raise Missing(f"There is no nightly result {name!r}.")
         return folder
 
 
@@ -96,14 +96,14 @@ def _stamp(file: Path) -> tuple[int, int] | None:
 
 
 def _run(root: Path, name: str) -> RunFolder:
-    folder = _within(root, name)
+    folder = _subdirectory(root, name)
     if folder is None or not is_run(folder):
         raise Missing(f"There is no run {name!r}.")
     return RunFolder(folder)
 
 
-def _within(root: Path, name: str) -> Path | None:
-    """A folder that lies there itself: no link, and nothing above or below."""
+def _subdirectory(root: Path, name: str) -> Path | None:
+    """Returns a direct subdirectory of `root`, or None. Symbolic links are not followed."""
     if not name or name[0] == "." or "/" in name or "\0" in name:
         return None
     path = root / name
@@ -114,7 +114,7 @@ def _within(root: Path, name: str) -> Path | None:
 
 
 def content(folder: Path, name: str) -> bytes | None:
-    """Of a file in a run's folder, which may come from anywhere: a link out of it is not followed."""
+    """Reads a file from an untrusted directory. Returns None if it is missing or links outside."""
     path = folder / name
     try:
         inside = path.resolve().is_relative_to(folder.resolve())

@@ -1,4 +1,4 @@
-"""Listens, and serves until somebody ends it."""
+"""Opens the listening socket and runs the web server."""
 
 from __future__ import annotations
 
@@ -17,18 +17,17 @@ from raftstorm.harness.serve.app import application
 from raftstorm.harness.serve.shelf import Shelf
 
 HANG_UP_S: Final = 1
-"""Pages that watch a run have a connection open all the time."""
+"""Keeps shutdown short, since live pages never close their connections."""
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """Raises CannotRun."""
     try:
         family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
         return socket.create_server(address, family=family)
     except (OSError, UnicodeError, OverflowError) as error:
         if getattr(error, "errno", None) == errno.EADDRINUSE:
-            raise CannotRun(f"Port {port} of {host} is taken: choose another one with --port.") from error
-        raise CannotRun(f"{host}, port {port}, is no place to listen at: {error}.") from error
+            raise CannotRun(f"Port {port} of {host} is in use: choose another one with --port.") from error
+        raise CannotRun(f"Cannot listen on {host}, port {port}: {error}.") from error
 
 
 def is_loopback(listening: socket.socket) -> bool:
@@ -37,20 +36,20 @@ def is_loopback(listening: socket.socket) -> bool:
 
 def serve(
     listening: socket.socket,
-    shelf: Shelf,
+    store: Shelf,
     *,
     host: str,
     names: Collection[str],
     token: str | None,
-    say: Callable[[str], None],
+    echo: Callable[[str], None],
 ) -> None:
-    """Until Ctrl-C. Without a token, one is made up where other machines can ask."""
+    """Serves until Ctrl-C. Generates a token if none is given and other machines can connect."""
     if token is not None and not token.strip():
-        raise BadInput("An empty token keeps nobody out.")
+        raise BadInput("The token must not be empty.")
     if token is None and not is_loopback(listening):
         token = secrets.token_urlsafe(24)
-    say(f"{link(host, listening.getsockname()[1], token)}   (Ctrl-C ends it)")
-    app = application(shelf, names=[*names, host, socket.gethostname()], token=token)
+    echo(f"{link(host, listening.getsockname()[1], token)}   (press Ctrl-C to stop)")
+    app = application(store, names=names, own_names=[host, socket.gethostname()], token=token)
     config = uvicorn.Config(
         app,
         lifespan="off",
@@ -66,7 +65,7 @@ def serve(
 
 
 def link(host: str, port: int, token: str | None) -> str:
-    """What people open. All addresses of this machine are no address that a browser could go to."""
+    """Returns the URL to open. A wildcard address is replaced with the host name."""
     with suppress(ValueError):
         address = ipaddress.ip_address(host)
         host = socket.gethostname() if address.is_unspecified else f"[{host}]" if address.version == 6 else host

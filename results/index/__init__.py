@@ -1,15 +1,14 @@
-"""The index: what is worth knowing of all runs in a results folder, answered without opening each of them.
+"""A searchable SQLite cache over the run directories.
 
-    entry.py     what is kept of a run, read from its folder
-    update.py    which folders to read again
-    query.py     which runs, and which failures: Filters
-    database.py  where it is kept: SQLite, beside the runs
+    entry.py     extracts the indexed fields from a run directory
+    update.py    detects new, changed and removed runs
+    query.py     filters, text search and failure statistics
+    database.py  schema, locking and recovery
 
-Nothing lives in it alone. It can be deleted at any time, and is made anew from the folders, as it is when it is damaged
-or another version wrote it.
+The index can be deleted at any time. It is rebuilt if it is missing, damaged or written by another version.
 
     with Index(Path("results/runs")) as index:
-        index.update()                                   # what has changed on the disk
+        index.update()
         index.runs(Filters(verdict="invalid", text="read 41"))
         index.failures(Filters(system="etcd"))
 """

@@ -1,11 +1,10 @@
-"""Where the index is kept: SQLite, in a folder `.index` beside the runs, or where nothing can be written there, in the
-user's cache.
+"""The index's SQLite file, stored in `.index` next to the runs, or in the user's cache if that is read-only.
 
-Several processes use it at once. One at a time writes (a lock file says whose turn it is); the others read meanwhile.
-It has a rollback journal and no write-ahead log, since results may be on a file system that several machines share.
+Many processes may read while one, holding a lock file, writes. The database uses a rollback journal because a
+write-ahead log does not work on network file systems. The schema requires no SQLite extension.
 
-A damaged index is emptied where it is, and never replaced by another file: whoever has it open would go on with a file
-that no longer has a name, and take the journal of the new one for its own.
+A damaged file is truncated in place, never replaced: a process that still had the old file open would mistake the new
+file's journal for its own.
 """
 
 from __future__ import annotations
@@ -15,17 +14,20 @@ import hashlib
 import os
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Final
 
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import make_folder
 
-FORMAT: Final = 4
-"""Goes up with every change of SCHEMA and of what entry.py reads."""
+FORMAT: Final = 5
+"""Increment this whenever SCHEMA or the data extracted by entry.py changes."""
 PATIENCE_S: Final = 60.0
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+TRIGRAM_TABLE: Final = "CREATE VIRTUAL TABLE {} USING fts5 (text, tokenize = 'trigram')"
+PLAIN_TABLE: Final = "CREATE TABLE {} (id INTEGER PRIMARY KEY, text TEXT)"
 SCHEMA: Final = """
 BEGIN;
 CREATE TABLE runs (
@@ -33,14 +35,7 @@ CREATE TABLE runs (
     changed_ns INTEGER NOT NULL,
     entry TEXT NOT NULL,
     name TEXT NOT NULL UNIQUE,
-    created TEXT AS (json_extract(entry, '$.created')) STORED,
-    verdict TEXT AS (json_extract(entry, '$.verdict')) STORED,
-    system TEXT AS (json_extract(entry, '$.system')) STORED,
-    workloads TEXT AS (json_extract(entry, '$.workloads')) STORED,
-    place TEXT AS (json_extract(entry, '$.place')) STORED,
-    seed INTEGER AS (json_extract(entry, '$.seed')) STORED,
-    commit_id TEXT AS (json_extract(entry, '$.commit')) STORED,
-    cause TEXT AS (json_extract(entry, '$.cause.rule')) STORED
+    created TEXT, verdict TEXT, system TEXT, workloads TEXT, place TEXT, seed INTEGER, commit_id TEXT, cause TEXT
 );
 CREATE INDEX runs_by_time ON runs (created, seed, name);
 CREATE TABLE failures (
@@ -51,24 +46,35 @@ CREATE TABLE failures (
     why TEXT NOT NULL
 );
 CREATE INDEX failures_by_run ON failures (run);
-CREATE VIRTUAL TABLE contradictions USING fts5 (text, tokenize = 'trigram');
-CREATE VIRTUAL TABLE remarks USING fts5 (text, tokenize = 'trigram');
+{anomaly_text};
+{run_text};
 COMMIT;
 """
-"""`contradictions` has a row for each of `failures`, with all that it said in that run; `remarks` has one for each run,
-with what else a search may look for."""
+"""`anomaly_text` and `run_text` hold lowercase search text, under the row ids of `failures` and `runs`."""
+
+
+@cache
+def supports_trigrams() -> bool:
+    """Returns whether SQLite has FTS5's trigram tokenizer (3.34 and later). Without it, a search scans the text."""
+    with closing(sqlite3.connect(":memory:")) as connection:
+        try:
+            connection.execute(TRIGRAM_TABLE.format("probe"))
+        except sqlite3.OperationalError:
+            return False
+    return True
 
 
 class Damaged(Exception):
-    """The file is none that this version can use."""
+    """The file is corrupt, incomplete or from another version, and must be rebuilt."""
 
 
 class Database:
-    """Raises StoreError where it can be kept nowhere."""
+    """A connection to the index file. Raises StoreError if the file cannot be created."""
 
-    def __init__(self, root: Path) -> None:
-        self.folder = _place(root)
-        self.path = self.folder / "runs.sqlite"
+    def __init__(self, root: Path, name: str = "runs") -> None:
+        self.folder = _index_directory(root)
+        # An older SQLite that shares the directory cannot read trigram tables, so it gets a separate file.
+        self.path = self.folder / f"{name}{'' if supports_trigrams() else '-plain'}.sqlite"
         self._connection = self._connect()
 
     def close(self) -> None:
@@ -76,22 +82,22 @@ class Database:
 
     @contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
-        """In one transaction, so that it is not found whole and then read half filled. Raises Damaged, StoreError."""
-        self._forget()
-        with self._explained(), self._connection:
+        """Opens one read transaction, so that a concurrent rebuild is never seen half done."""
+        self._reconnect()
+        with self._translate_errors(), self._connection:
             self._connection.execute("BEGIN")
-            yield self._whole()
+            yield self._checked_connection()
 
     @contextmanager
     def writing(self) -> Iterator[sqlite3.Connection]:
-        """Only `alone`. Raises Damaged, StoreError."""
-        self._forget()
-        with self._explained():
-            yield self._whole()
+        """Yields the connection for writing. The caller must hold the write lock."""
+        self._reconnect()
+        with self._translate_errors():
+            yield self._checked_connection()
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Waits until nobody else writes. Raises StoreError."""
+        """Holds the write lock, waiting for other writers first."""
         try:
             with (self.folder / "lock").open("w") as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
@@ -101,47 +107,48 @@ class Database:
 
     @contextmanager
     def anew(self) -> Iterator[sqlite3.Connection]:
-        """Empty, to be filled. Only `alone`. Until that is done, and if it never is, the file counts as damaged."""
-        self._empty()
-        with self._explained():
-            self._connection.executescript(SCHEMA)
+        """Empties the database for the caller to fill, under the write lock. It counts as damaged until then."""
+        self._truncate()
+        with self._translate_errors():
+            table = TRIGRAM_TABLE if supports_trigrams() else PLAIN_TABLE
+            schema = SCHEMA.format(anomaly_text=table.format("anomaly_text"), run_text=table.format("run_text"))
+            self._connection.executescript(schema)
             yield self._connection
             self._connection.execute(f"PRAGMA user_version = {FORMAT}")
 
     def _connect(self) -> sqlite3.Connection:
         make_folder(self.folder)
-        with self._explained():
+        with self._translate_errors():
             return sqlite3.connect(self.path, timeout=PATIENCE_S, isolation_level=None)
 
-    def _forget(self) -> None:
-        """A connection trusts the tables and pages that it has seen as long as the file's counters are the same, and
-        those start again when the file is emptied."""
+    def _reconnect(self) -> None:
+        """Drops SQLite's page cache, which relies on change counters that restart when the file is truncated."""
         self._connection.close()
         self._connection = self._connect()
 
-    def _empty(self) -> None:
-        self._forget()
+    def _truncate(self) -> None:
+        self._reconnect()
         self.path.with_name(f"{self.path.name}-journal").unlink(missing_ok=True)
         os.truncate(self.path, 0)
 
-    def _whole(self) -> sqlite3.Connection:
+    def _checked_connection(self) -> sqlite3.Connection:
         if self._connection.execute("PRAGMA user_version").fetchone() != (FORMAT,):
             raise Damaged
         return self._connection
 
     @contextmanager
-    def _explained(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except sqlite3.Error as error:
-            damage = getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE  # the rest says which kind of damage
-            if damage or "no such table" in str(error):  # somebody else is just making it anew
+            damage = getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE  # ignore the extended error code
+            if damage or "no such table" in str(error):  # another process is rebuilding it
                 raise Damaged from error
             raise StoreError(f"The index {self.path} cannot be used: {error}.") from error
 
 
 class Passing(Database):
-    """In memory, where nothing can be written: a full disk is a reason to look at what fills it."""
+    """An in-memory index, so that runs can still be listed when the disk is full."""
 
     def __init__(self) -> None:
         self.path = Path(":memory:")
@@ -151,17 +158,17 @@ class Passing(Database):
     def alone(self) -> Iterator[None]:
         yield
 
-    def _forget(self) -> None:
-        """Nobody else changes it."""
+    def _reconnect(self) -> None:
+        """Keeps the connection, since no other process can change the data."""
 
-    def _empty(self) -> None:
+    def _truncate(self) -> None:
         self._connection.close()
         self._connection = sqlite3.connect(self.path, isolation_level=None)
 
 
-def _place(root: Path) -> Path:
-    beside = root / ".index"
-    if os.access(beside if beside.exists() else root, os.W_OK):
-        return beside
+def _index_directory(root: Path) -> Path:
+    local = root / ".index"
+    if os.access(local if local.exists() else root, os.W_OK):
+        return local
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     return cache / "raftstorm" / f"index-{hashlib.sha256(os.fsencode(root.resolve())).hexdigest()[:16]}"

@@ -1,4 +1,4 @@
-"""What the index keeps of a run, and what `raftstorm runs` says about it."""
+"""Extracts a run's index entry and search text from its directory."""
 
 from __future__ import annotations
 
@@ -23,30 +23,30 @@ from raftstorm.results.text import printable
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"
 MOST_TEXTS: Final = 50
-"""Of one failure in one run, for searches: further ones hardly say anything new."""
+"""The number of anomaly descriptions indexed for each failure in a run."""
 
 
 class Why(msgspec.Struct, frozen=True, gc=False):
-    """A cause: the rule that was broken, if that is known, and a sentence."""
+    """The violated invariant, if known, and a one-sentence explanation."""
 
     rule: str = ""
     text: str = ""
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """Nothing in it can refer to itself; without that search for cycles a list of thousands takes half the time."""
+    """One run in the index. Entries have no cycles, and `gc=False` halves the time to list thousands."""
 
     name: str
-    """Also of its folder."""
+    """The directory name, or RESULT/SUBDIRECTORY/NAME for a run kept by a nightly result."""
     created: str
-    """ISO 8601 in UTC."""
+    """The start time, as ISO 8601 in UTC."""
     verdict: Verdict | None = None
     why_none: str | None = None
-    """Why there is no verdict."""
+    """The reason for a missing verdict."""
     system: str = ""
     workloads: tuple[str, ...] = ()
     place: str = ""
-    """sim, docker, ..."""
+    """The backend, such as sim or docker."""
     bug: str | None = None
     seed: int | None = None
     commit: str | None = None
@@ -64,15 +64,14 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 
 
 class Read(NamedTuple):
-    """A run, and the words that it is found by."""
+    """An entry together with its search text."""
 
     entry: Entry
-    told: dict[Failure, str]
-    """All words of each of its failures."""
+    anomaly_text: dict[Failure, str]
     causes: dict[Failure, str]
-    """In a sentence, where one is known."""
-    remarks: str
-    """What else may be looked for: its name, bug and cause, and what people said about it."""
+    """The explanation of each failure whose cause is known."""
+    run_text: str
+    """The run's name, bug, cause and comments."""
 
 
 class Options(msgspec.Struct):
@@ -83,7 +82,7 @@ class Options(msgspec.Struct):
 
 
 class Told(msgspec.Struct):
-    """The parts of run.json that are kept."""
+    """The indexed fields of run.json."""
 
     created: str | None = None
     seed: int | None = None
@@ -96,7 +95,7 @@ class Counts(msgspec.Struct):
 
 
 class Judged(msgspec.Struct):
-    """The parts of verdict.json that are kept as they are."""
+    """The indexed fields of verdict.json."""
 
     verdict: Verdict
     operations: Counts
@@ -104,58 +103,58 @@ class Judged(msgspec.Struct):
 
 
 def read(folder: RunFolder) -> Read:
-    """One that cannot be read says why, and harms no other."""
-    entry, told, causes = _judged(folder)
-    said = read_comments(folder.path)
+    """Reads a run directory. An unreadable run yields an entry with the reason instead of raising."""
+    entry, anomaly_text, causes = _read_files(folder)
+    comments = read_comments(folder.path)
     cause = entry.cause or Why()
-    words = [entry.name, entry.bug or "", cause.rule, cause.text, *(f"{each.by} {each.text}" for each in said)]
-    remarks = "\n".join(printable(" ".join(word.split())) for word in words if word)
-    return Read(msgspec.structs.replace(entry, comments=len(said)), told, causes, remarks)
+    words = [entry.name, entry.bug or "", cause.rule, cause.text, *(f"{each.by} {each.text}" for each in comments)]
+    run_text = "\n".join(printable(" ".join(word.split())) for word in words if word)
+    return Read(msgspec.structs.replace(entry, comments=len(comments)), anomaly_text, causes, run_text)
 
 
-def _judged(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str]]:
-    made = f"{datetime.fromtimestamp(made_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
+def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str]]:
+    created = f"{datetime.fromtimestamp(made_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
         run, verdict = folder.run(), folder.verdict()
-        told = _told("run.json", run, Told)
-        judged = None if verdict is None else _told("verdict.json", verdict, Judged)
+        metadata = _convert("run.json", run, Told)
+        result = None if verdict is None else _convert("verdict.json", verdict, Judged)
     except StoreError as error:
-        return Entry(name=folder.name, created=made, why_none=f"{UNREADABLE}: {error}"), {}, {}
+        return Entry(name=folder.name, created=created, why_none=f"{UNREADABLE}: {error}"), {}, {}
     entry = Entry(
         name=folder.name,
-        created=told.created or made,
-        system=told.options.system,
-        workloads=tuple(told.options.workload),
-        place=told.options.cluster,
-        bug=told.options.bug,
-        seed=told.seed,
-        commit=told.tested.commit,
-        branch=told.tested.branch,
+        created=metadata.created or created,
+        system=metadata.options.system,
+        workloads=tuple(metadata.options.workload),
+        place=metadata.options.cluster,
+        bug=metadata.options.bug,
+        seed=metadata.seed,
+        commit=metadata.tested.commit,
+        branch=metadata.tested.branch,
     )
-    if verdict is None or judged is None:
-        return msgspec.structs.replace(entry, why_none=_unjudged(folder)), {}, {}
-    told_by = texts_by_failure(run, verdict)
-    judged_run = msgspec.structs.replace(
+    if verdict is None or result is None:
+        return msgspec.structs.replace(entry, why_none=_missing_verdict_reason(folder)), {}, {}
+    texts_by = texts_by_failure(run, verdict)
+    checked = msgspec.structs.replace(
         entry,
-        verdict=judged.verdict,
-        operations=judged.operations.total,
-        interrupted=judged.interrupted,
+        verdict=result.verdict,
+        operations=result.operations.total,
+        interrupted=result.interrupted,
         cause=_cause(verdict),
         figures=figures(verdict),
-        failures=tuple(ObservedFailure(found, texts[0]) for found, texts in told_by.items()),
+        failures=tuple(ObservedFailure(found, texts[0]) for found, texts in texts_by.items()),
     )
-    words = {found: "\n".join([_names(found), *texts[:MOST_TEXTS]]) for found, texts in told_by.items()}
-    return judged_run, words, _causes(entry.system, verdict)
+    words = {found: "\n".join([_names(found), *texts[:MOST_TEXTS]]) for found, texts in texts_by.items()}
+    return checked, words, _causes(entry.system, verdict)
 
 
 def _causes(system: str, verdict: Mapping[str, Any]) -> dict[Failure, str]:
-    """Each failure's own: a run may have several."""
-    texts = {place: cause.text for cause in stored(verdict) or () if cause.rule for place in cause.anomalies}
+    """Maps each of the run's failures to its cause."""
+    texts = {position: cause.text for cause in stored(verdict) or () if cause.rule for position in cause.anomalies}
     found: dict[Failure, str] = {}
-    for place, (anomaly, rule) in enumerate(with_rules(verdict)):
-        if place in texts:
-            one = failure(system, plain(anomaly.get("checker") or "", 200), anomaly, rule)
-            found.setdefault(one, plain(texts[place], 1200))
+    for position, (anomaly, rule) in enumerate(with_rules(verdict)):
+        if position in texts:
+            signature = failure(system, plain(anomaly.get("checker") or "", 200), anomaly, rule)
+            found.setdefault(signature, plain(texts[position], 1200))
     return found
 
 
@@ -164,18 +163,18 @@ def _cause(verdict: Mapping[str, Any]) -> Why | None:
 
 
 def _names(found: Failure) -> str:
-    """As people may type them: stale-read, stale read."""
+    """Spells a failure both ways that users search for it: stale-read and stale read."""
     name = f"{found} {found.checker}"
     return f"{name} {name.replace('-', ' ')}"
 
 
-def _told(name: str, content: dict[str, Any], form: type[FILE]) -> FILE:
+def _convert(name: str, content: dict[str, Any], schema: type[FILE]) -> FILE:
     try:
-        return msgspec.convert(content, form)
+        return msgspec.convert(content, schema)
     except msgspec.ValidationError as error:
         raise StoreError(f"{name} does not fit: {plainly(error)}") from error
 
 
-def _unjudged(folder: RunFolder) -> str:
-    """A run that was killed can still be judged, unless it recorded nothing."""
+def _missing_verdict_reason(folder: RunFolder) -> str:
+    """Explains a missing verdict. A killed run can still be checked if it recorded a history."""
     return "not judged (raftstorm check)" if folder.history_path.exists() else "never began: nothing was recorded"

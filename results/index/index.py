@@ -1,4 +1,4 @@
-"""The index as others use it."""
+"""The public interface of the run index."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, TypeVar
+from zlib import crc32
 
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index.database import Damaged, Database, Passing
@@ -16,21 +17,25 @@ from raftstorm.results.index.entry import Entry
 from raftstorm.results.index.query import Filters, Known, count_runs, find_choices, find_failures, find_runs
 from raftstorm.results.index.update import Progress, update
 
-ANSWER = TypeVar("ANSWER")
+T = TypeVar("T")
 REBUILDS: Final = 3
 
 
-def _quietly(done: int, of: int) -> None:
-    """Progress that nobody watches."""
+def _no_progress(done: int, total: int) -> None: ...
 
 
 class Index:
-    """Of the runs in one folder; for one thread. Everything raises StoreError where the index can be kept nowhere,
-    unless it is not to be `kept`."""
+    """Indexes the runs in one directory. An instance must stay on one thread.
 
-    def __init__(self, root: Path, *, kept: bool = True) -> None:
+    `nightly` adds the runs kept by the nightly results in that directory. Methods raise StoreError if the database
+    cannot be stored; `kept=False` holds it in memory instead.
+    """
+
+    def __init__(self, root: Path, *, kept: bool = True, nightly: Path | None = None) -> None:
         self._root = root
-        self._database = Database(root) if kept else Passing()
+        self._nightly = nightly
+        name = "runs" if nightly is None else f"runs-{crc32(bytes(nightly.resolve())):08x}"
+        self._database = Database(root, name) if kept else Passing()
 
     def __enter__(self) -> Self:
         return self
@@ -41,43 +46,43 @@ class Index:
     def close(self) -> None:
         self._database.close()
 
-    def update(self, progress: Progress = _quietly) -> None:
-        """Reads the runs that are new or have changed, and forgets those that are gone."""
+    def update(self, progress: Progress = _no_progress) -> None:
+        """Indexes new and changed runs, and drops removed ones."""
         with self._database.alone():
             try:
                 with self._database.writing() as connection:
-                    update(connection, self._root, progress)
+                    update(connection, self._root, progress, self._nightly)
             except Damaged:
-                self._ask_a_new_one(lambda connection: None, progress)
+                self._rebuild_and_query(lambda connection: None, progress)
 
     def runs(self, filters: Filters | None = None, *, newest: int | None = None, skip: int = 0) -> list[Entry]:
-        """Those that fit, as of the last update, oldest first. `newest`: at most so many, without the `skip` newest."""
-        return self._ask(lambda connection: find_runs(connection, filters or Filters(), newest, skip))
+        """Returns the matching runs, oldest first. `newest` and `skip` are a limit and offset from the newest run."""
+        return self._query(lambda connection: find_runs(connection, filters or Filters(), newest, skip))
 
     def counts(self, filters: Filters | None = None) -> Counter[str | None]:
-        """How many fit, by verdict, None for those without."""
-        return self._ask(lambda connection: count_runs(connection, filters or Filters()))
+        """Counts the matching runs by verdict. Unchecked runs count under None."""
+        return self._query(lambda connection: count_runs(connection, filters or Filters()))
 
     def choices(self) -> dict[str, list[str]]:
-        """What filters can be, by their names: systems, workloads, places and rules that there are."""
-        return self._ask(find_choices)
+        """Returns the values that occur for each filter."""
+        return self._query(find_choices)
 
     def failures(self, filters: Filters | None = None) -> list[Known]:
-        """Those of the runs that fit, the most recently seen first."""
-        return self._ask(lambda connection: find_failures(connection, filters or Filters()))
+        """Returns the failures of the matching runs, most recent first."""
+        return self._query(lambda connection: find_failures(connection, filters or Filters()))
 
-    def _ask(self, question: Callable[[sqlite3.Connection], ANSWER]) -> ANSWER:
+    def _query(self, query: Callable[[sqlite3.Connection], T]) -> T:
         with suppress(Damaged), self._database.reading() as connection:
-            return question(connection)
-        with self._database.alone():  # another process may have been making it anew
+            return query(connection)
+        with self._database.alone():  # another process may have been rebuilding it
             with suppress(Damaged), self._database.reading() as connection:
-                return question(connection)
-            return self._ask_a_new_one(question, _quietly)
+                return query(connection)
+            return self._rebuild_and_query(query, _no_progress)
 
-    def _ask_a_new_one(self, question: Callable[[sqlite3.Connection], ANSWER], progress: Progress) -> ANSWER:
-        """Makes the index anew, more than once if need be: whatever harms the file does not wait for the lock."""
+    def _rebuild_and_query(self, query: Callable[[sqlite3.Connection], T], progress: Progress) -> T:
+        """Rebuilds the index and runs the query. Retries, since external damage does not respect the lock."""
         for _ in range(REBUILDS):
             with suppress(Damaged), self._database.anew() as connection:
-                update(connection, self._root, progress)
-                return question(connection)
-        raise StoreError(f"The index {self._database.path} is damaged again: is the disk sound?")
+                update(connection, self._root, progress, self._nightly)
+                return query(connection)
+        raise StoreError(f"The index {self._database.path} is damaged again: check the disk.")

@@ -1,4 +1,4 @@
-"""What can be asked of the index."""
+"""Builds and runs the SQL queries of the run index."""
 
 from __future__ import annotations
 
@@ -14,53 +14,54 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.failure import Failure
+from raftstorm.results.index.database import supports_trigrams
 from raftstorm.results.index.entry import Entry
 from raftstorm.results.text import printable
 
 SHORTEST_TRIGRAM: Final = 3
-_BROKEN: Final = "(? IN (rule, kind) OR run IN (SELECT id FROM runs WHERE cause = ?))"
+_VIOLATES: Final = "(? IN (rule, kind) OR run IN (SELECT id FROM runs WHERE cause = ?))"
+_NOT_NIGHTLY: Final = "NOT instr(name, '/')"
 _TERM: Final = re.compile(r'"([^"]+)"|([^\s"]+)')
 _ENTRIES: Final = msgspec.json.Decoder(Entry)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Filters:
-    """Which runs; None and "" leave all."""
+    """Criteria for selecting runs. None and "" match every run."""
 
     system: str | None = None
     workload: str | None = None
     place: str | None = None
-    """sim, docker, ..."""
+    """The backend, such as sim or docker."""
     verdict: str | None = None
     commit: str | None = None
-    """Its beginning."""
+    """A prefix of the commit hash."""
     seed: int | None = None
     since: str | None = None
-    """An ISO date or time in UTC, as precise as wanted: 2026-12, 2026-12-24T18."""
+    """An ISO date or time in UTC, at any precision: 2026-12 or 2026-12-24T18."""
     until: str | None = None
-    """The same; the whole of that month, day or hour counts."""
+    """An upper bound that includes the whole month, day or hour given."""
     rule: str | None = None
-    """The rule that was broken, of a failure or a cause, or the kind of an anomaly."""
+    """A violated invariant or an anomaly kind."""
     text: str = ""
-    """Words that it has to have, in capitals or not, and in quotes those that stand together: in one contradiction
-    (what it says, its kind, its checker), in the run's name, its bug, or what people said about it."""
+    """Case-insensitive words or quoted phrases. Each must occur in an anomaly or in the run's name, bug or comments."""
 
 
 @dataclass(frozen=True)
 class Known:
-    """A failure, over all runs that were asked for."""
+    """The occurrences of one failure among the selected runs."""
 
     failure: Failure
     text: str
-    """The words of its first anomaly, when it was last seen."""
+    """The description of its most recent occurrence."""
     why: str
-    """The last cause that was known; empty where none ever was."""
+    """The most recent known cause, or an empty string."""
     first_seen: str
     last_seen: str
     runs: tuple[str, ...]
-    """Oldest first, like the rest."""
+    """The affected runs, oldest first."""
     of: int
-    """How many valid and invalid runs of that system and workload there are."""
+    """The number of conclusive runs with the same system and workload."""
     seeds: tuple[int, ...]
     commits: tuple[str, ...]
 
@@ -71,7 +72,7 @@ class Known:
 
 @dataclass
 class _Where:
-    """Conditions that must all hold, with their values: no value ever becomes SQL."""
+    """A conjunction of SQL conditions. Values are always bound as parameters."""
 
     conditions: list[str] = field(default_factory=list)
     values: list[Any] = field(default_factory=list)
@@ -81,11 +82,10 @@ class _Where:
         self.values += values
 
     def __str__(self) -> str:
-        return " AND ".join(self.conditions) or "TRUE"
+        return " AND ".join(self.conditions) or "1"
 
 
 def find_runs(connection: sqlite3.Connection, filters: Filters, newest: int | None, skip: int) -> list[Entry]:
-    """Oldest first. `newest`: at most so many, without the `skip` newest."""
     where = _runs(filters)
     found = connection.execute(
         f"SELECT entry FROM runs WHERE {where} ORDER BY created DESC, seed DESC, name DESC LIMIT ? OFFSET ?",
@@ -95,38 +95,42 @@ def find_runs(connection: sqlite3.Connection, filters: Filters, newest: int | No
 
 
 def count_runs(connection: sqlite3.Connection, filters: Filters) -> Counter[str | None]:
-    """By verdict, None for those without."""
     where = _runs(filters)
     counted = f"SELECT verdict, count(*) FROM runs WHERE {where} GROUP BY verdict"
     return Counter(dict(connection.execute(counted, where.values)))
 
 
 def find_choices(connection: sqlite3.Connection) -> dict[str, list[str]]:
-    """What the filters of these names can be, as far as there are runs of it."""
     columns = {
         "system": "SELECT DISTINCT system FROM runs",
-        "workload": "SELECT DISTINCT value FROM runs, json_each(workloads)",
+        "workload": "SELECT DISTINCT workloads FROM runs",
         "place": "SELECT DISTINCT place FROM runs",
         "rule": "SELECT rule FROM failures UNION SELECT kind FROM failures UNION SELECT cause FROM runs",
     }
-    return {name: sorted(value for (value,) in connection.execute(query) if value) for name, query in columns.items()}
+    choices = {name: {value for (value,) in connection.execute(query) if value} for name, query in columns.items()}
+    choices["workload"] = {name for names in choices["workload"] for name in msgspec.json.decode(names)}
+    return {name: sorted(values) for name, values in choices.items()}
 
 
 def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Known]:
-    """The most recently seen first."""
+    """Excludes nightly runs: usually only their failing directories are kept, which would distort the rates."""
     runs, failures = _runs(filters), _failures(filters)
+    runs.add(_NOT_NIGHTLY)
     found = connection.execute(
         f"""SELECT failures.system, workload, checker, kind, rule, text, why, name, created, seed, commit_id
             FROM failures JOIN runs ON runs.id = run WHERE {failures} AND run IN (SELECT id FROM runs WHERE {runs})
             ORDER BY 1, 2, 3, 4, 5, created, seed, name""",
         [*failures.values, *runs.values],
     )
-    judged = _judged(connection, filters)
-    known = [_known(Failure(*identity), list(rows), judged) for identity, rows in groupby(found, lambda row: row[:5])]
-    return sorted(known, key=lambda one: one.last_seen, reverse=True)
+    conclusive = _conclusive_counts(connection, filters)
+    stats = [
+        _failure_stats(Failure(*identity), list(rows), conclusive)
+        for identity, rows in groupby(found, lambda row: row[:5])
+    ]
+    return sorted(stats, key=lambda one: one.last_seen, reverse=True)
 
 
-def _known(failure: Failure, rows: Sequence[Sequence[Any]], judged: Counter[tuple[str, str]]) -> Known:
+def _failure_stats(failure: Failure, rows: Sequence[Sequence[Any]], conclusive: Counter[tuple[str, str]]) -> Known:
     _, _, _, _, _, texts, causes, names, times, seeds, commits = zip(*rows, strict=True)
     return Known(
         failure,
@@ -135,7 +139,7 @@ def _known(failure: Failure, rows: Sequence[Sequence[Any]], judged: Counter[tupl
         first_seen=times[0],
         last_seen=times[-1],
         runs=names,
-        of=judged[failure.system, failure.workload],
+        of=conclusive[failure.system, failure.workload],
         seeds=_distinct(seeds),
         commits=_distinct(commits),
     )
@@ -145,10 +149,13 @@ def _distinct(values: Iterable[Any]) -> tuple[Any, ...]:
     return tuple(dict.fromkeys(value for value in values if value is not None))
 
 
-def _judged(connection: sqlite3.Connection, filters: Filters) -> Counter[tuple[str, str]]:
-    """How many runs could have shown a failure, by system and workload, and by system alone. What was found in them
-    must not choose them: a rate among invalid runs says nothing."""
+def _conclusive_counts(connection: sqlite3.Connection, filters: Filters) -> Counter[tuple[str, str]]:
+    """Counts the runs that could have shown a failure, by system and workload, and by system alone.
+
+    Filters on the outcome are dropped, since a failure rate among failing runs is meaningless.
+    """
     where = _runs(replace(filters, verdict=None, rule=None, text=""))
+    where.add(_NOT_NIGHTLY)
     where.add("verdict IN (?, ?)", Verdict.VALID, Verdict.INVALID)
     counts: Counter[tuple[str, str]] = Counter()
     rows = connection.execute(
@@ -174,13 +181,13 @@ def _runs(filters: Filters) -> _Where:
     if filters.until is not None:
         where.add("substr(created, 1, ?) <= ?", len(filters.until), filters.until)
     if filters.rule is not None:
-        where.add(f"runs.id IN (SELECT run FROM failures WHERE {_BROKEN})", filters.rule, filters.rule)
+        where.add(f"runs.id IN (SELECT run FROM failures WHERE {_VIOLATES})", filters.rule, filters.rule)
     for words in terms(filters.text):
-        failures, remarks = _failures(replace(filters, text=f'"{words}"')), _having("remarks", words)
+        failures, run_text = _failures(replace(filters, text=f'"{words}"')), _text_match("run_text", words)
         where.add(
-            f"(runs.id IN (SELECT run FROM failures WHERE {failures}) OR runs.id IN ({remarks}))",
+            f"(runs.id IN (SELECT run FROM failures WHERE {failures}) OR runs.id IN ({run_text}))",
             *failures.values,
-            *remarks.values,
+            *run_text.values,
         )
     return where
 
@@ -188,9 +195,9 @@ def _runs(filters: Filters) -> _Where:
 def _failures(filters: Filters) -> _Where:
     where = _Where()
     if filters.rule is not None:
-        where.add(_BROKEN, filters.rule, filters.rule)
+        where.add(_VIOLATES, filters.rule, filters.rule)
     for words in terms(filters.text):
-        having = _having("contradictions", words)
+        having = _text_match("anomaly_text", words)
         where.add(f"failures.id IN ({having})", *having.values)
     return where
 
@@ -199,12 +206,13 @@ def terms(text: str) -> list[str]:
     return [printable(quoted or word) for quoted, word in _TERM.findall(text)]  # as it was stored
 
 
-def _having(table: str, words: str) -> _Where:
-    """The rows of a table of texts that have these words."""
+def _text_match(table: str, words: str) -> _Where:
+    """Selects the rows of a text table that contain a phrase."""
     where = _Where()
-    if len(words) >= SHORTEST_TRIGRAM:
+    words = words.lower()
+    if supports_trigrams() and len(words) >= SHORTEST_TRIGRAM:
         phrase = '"' + words.replace('"', '""') + '"'
         where.add(f"SELECT rowid FROM {table} WHERE text MATCH ?", phrase)
     else:
-        where.add(f"SELECT rowid FROM {table} WHERE instr(lower(text), lower(?))", words)
+        where.add(f"SELECT rowid FROM {table} WHERE instr(text, ?)", words)
     return where

@@ -1,7 +1,7 @@
-"""Brings the index up to date with the folders.
+"""Synchronizes the index with the run directories.
 
-Whatever raftstorm writes into a run's folder it writes beside its place and renames, which changes the time of the
-folder itself: one look at each is enough to know which runs to read again.
+raftstorm writes a run's files by renaming them into place, which updates the directory's change time. One `stat` per
+run therefore shows what has changed.
 """
 
 from __future__ import annotations
@@ -14,83 +14,113 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from raftstorm.results.index.entry import Read, read
 from raftstorm.results.store import RunFolder, is_run
 from raftstorm.results.text import to_json
 
+NIGHTLY_RUN_DIRECTORIES: Final = ("runs", "failures", "small")
 BATCH: Final = 500
-"""Runs that are written at once: others can read between batches."""
+"""The number of runs per transaction. Readers can proceed between batches."""
 SETTLED_NS: Final = 2_000_000_000
-"""File systems note times coarsely: what changed less than this ago may change again without showing it."""
+"""Timestamps are coarse, so a directory younger than this may change again with the same timestamp."""
 Progress = Callable[[int, int], None]
-"""How many runs of how many have been read."""
+"""A callback that receives the number of runs read and the total."""
 
 
-def update(connection: sqlite3.Connection, root: Path, progress: Progress) -> None:
-    known = dict(connection.execute("SELECT name, changed_ns FROM runs"))
-    there = _folders(root)
-    other = [name for name, changed_ns in there.items() if not changed_ns or known.get(name) != changed_ns]
-    changed = [name for name in other if is_run(root / name)]
-    gone = {*known} - {*there} | {*other} & {*known} - {*changed}
-    if gone:
-        _save(connection, gone, ())
+def update(connection: sqlite3.Connection, root: Path, progress: Progress, nightly: Path | None = None) -> None:
+    indexed = dict(connection.execute("SELECT name, changed_ns FROM runs"))
+    present = _folders(root) | (_nightly_folders(nightly) if nightly else {})
+    stale = {
+        name: (nightly if nightly and "/" in name else root) / name
+        for name, changed_ns in present.items()
+        if not changed_ns or indexed.get(name) != changed_ns
+    }
+    changed = [name for name, path in stale.items() if is_run(path)]
+    if removed := (indexed.keys() - present) | (stale.keys() & indexed).difference(changed):
+        _save(connection, removed, ())
     for start in range(0, len(changed), BATCH):
         progress(start, len(changed))
         batch = changed[start : start + BATCH]
-        _save(connection, batch, [(root / name, there[name]) for name in batch])
+        _save(connection, batch, [(name, stale[name], present[name]) for name in batch])
     progress(len(changed), len(changed))
 
 
+def _nightly_folders(root: Path) -> dict[str, int]:
+    """Like `_folders`, for the runs kept by nightly results. Copies and shrunk versions of a run count once."""
+    folders: dict[tuple[str, str], tuple[str, int]] = {}
+    for result in _folders(root):
+        subdirectories = _folders(root / result)
+        for directory in (name for name in NIGHTLY_RUN_DIRECTORIES if name in subdirectories):
+            for run, changed_ns in _folders(root / result / directory).items():
+                folders.setdefault((result, run), (f"{result}/{directory}/{run}", changed_ns))
+    return dict(folders.values())
+
+
 def _folders(root: Path) -> dict[str, int]:
-    """Every folder that may be a run's, and when it last changed; 0 where it may have changed again since."""
+    """Maps each subdirectory to its change time, or to 0 if the change is too recent to trust."""
     settled = time.time_ns() - SETTLED_NS
     found = {}
     with suppress(FileNotFoundError, NotADirectoryError), os.scandir(root) as entries:
         for entry in entries:
-            with suppress(OSError):  # somebody may remove one just now
+            with suppress(OSError):  # removed concurrently
                 if entry.name[0] != "." and entry.is_dir(follow_symlinks=False):
                     changed_ns = entry.stat(follow_symlinks=False).st_ctime_ns
                     found[entry.name] = changed_ns if changed_ns < settled else 0
     return found
 
 
-def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tuple[Path, int]]) -> None:
-    """All of it or nothing."""
-    read_now = [(changed_ns, read(RunFolder(path))) for path, changed_ns in new]
+def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tuple[str, Path, int]]) -> None:
+    """Removes and adds runs in one transaction."""
+    runs = [(name, changed_ns, read(RunFolder(path))) for name, path, changed_ns in new]
     connection.execute("BEGIN IMMEDIATE")
     try:
         for name in old:
-            _forget(connection, name)
-        for changed_ns, run in read_now:
-            _add(connection, changed_ns, run)
+            _remove(connection, name)
+        for name, changed_ns, run in runs:
+            _add(connection, name, changed_ns, run)
         connection.execute("COMMIT")
     except BaseException:
-        with suppress(sqlite3.Error):  # which some errors have done already
+        with suppress(sqlite3.Error):  # some errors roll back automatically
             connection.execute("ROLLBACK")
         raise
 
 
-def _add(connection: sqlite3.Connection, changed_ns: int, run: Read) -> None:
-    """One that cannot be read is read again each time: whoever copies it here may not be done with a file, which does
-    not change the folder."""
-    entry = run.entry
-    number = connection.execute(
-        "INSERT INTO runs (name, changed_ns, entry) VALUES (?, ?, ?)",
-        (entry.name, changed_ns if entry.is_readable else 0, to_json(entry).decode()),
-    ).lastrowid
-    connection.execute("INSERT INTO remarks (rowid, text) VALUES (?, ?)", (number, run.remarks))
-    for seen in entry.failures:
-        one = seen.failure
-        row = (number, one.system, one.workload, one.checker, one.kind, one.rule, seen.text, run.causes.get(one, ""))
-        place = connection.execute("INSERT INTO failures VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?)", row).lastrowid
-        connection.execute("INSERT INTO contradictions (rowid, text) VALUES (?, ?)", (place, run.told[one]))
-
-
-def _forget(connection: sqlite3.Connection, name: str) -> None:
-    run = "(SELECT id FROM runs WHERE name = ?)"
-    connection.execute(
-        f"DELETE FROM contradictions WHERE rowid IN (SELECT id FROM failures WHERE run = {run})", (name,)
+def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Read) -> None:
+    """Inserts a run. An unreadable run is retried on every update, since its files may still be being copied."""
+    entry = msgspec.structs.replace(run.entry, name=name)
+    filterable = (
+        *(entry.created, entry.verdict, entry.system, to_json(entry.workloads).decode(), entry.place),
+        None if entry.seed is None else str(entry.seed),  # sqlite3 cannot bind an integer beyond 64 bits
+        *(entry.commit, entry.cause and entry.cause.rule),
     )
+    run_id = connection.execute(
+        "INSERT INTO runs VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        (changed_ns if entry.is_readable else 0, to_json(entry).decode(), name, *filterable),
+    ).lastrowid
+    connection.execute("INSERT INTO run_text (rowid, text) VALUES (?, ?)", (run_id, run.run_text.lower()))
+    for observed in entry.failures:
+        failure = observed.failure
+        row = (
+            run_id,
+            failure.system,
+            failure.workload,
+            failure.checker,
+            failure.kind,
+            failure.rule,
+            observed.text,
+            run.causes.get(failure, ""),
+        )
+        failure_id = connection.execute("INSERT INTO failures VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?)", row).lastrowid
+        connection.execute(
+            "INSERT INTO anomaly_text (rowid, text) VALUES (?, ?)", (failure_id, run.anomaly_text[failure].lower())
+        )
+
+
+def _remove(connection: sqlite3.Connection, name: str) -> None:
+    run = "(SELECT id FROM runs WHERE name = ?)"
+    connection.execute(f"DELETE FROM anomaly_text WHERE rowid IN (SELECT id FROM failures WHERE run = {run})", (name,))
     connection.execute(f"DELETE FROM failures WHERE run = {run}", (name,))
-    connection.execute(f"DELETE FROM remarks WHERE rowid = {run}", (name,))
+    connection.execute(f"DELETE FROM run_text WHERE rowid = {run}", (name,))
     connection.execute("DELETE FROM runs WHERE name = ?", (name,))

@@ -1,4 +1,4 @@
-"""The index: what it answers, and that nothing lives in it alone."""
+"""Queries of the run index, and its recovery from damage."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 import multiprocessing
 import os
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import pytest
 
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import Failure
-from raftstorm.results.index import Filters, Index
+from raftstorm.results.index import Filters, Index, database
 from raftstorm.results.index.database import FORMAT
 
 STALE = {"checker": "register: linearizable", "kind": "stale-read", "text": 'read "41" of r8 after 42 was written'}
@@ -22,7 +23,7 @@ VOTE = {"checker": "simulation", "kind": "safety", "text": "vote forgotten", "de
 
 
 def write(root: Path, name: str, day: int, found: list[dict[str, Any]], **options: Any) -> Path:
-    """A judged run of the register workload; `found` makes it invalid."""
+    """Writes a checked run of the register workload, which is invalid if `found` has anomalies."""
     folder = root / name
     folder.mkdir(parents=True, exist_ok=True)
     verdict = {
@@ -52,6 +53,16 @@ def root(tmp_path: Path) -> Path:
     write(root, "d", 4, [TWICE], system="etcd", workload=["lock", "register"])
     write(root, "e", 5, [])
     return root
+
+
+@pytest.fixture(params=["trigram", "unavailable"])
+def tokenizer(request: pytest.FixtureRequest, root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """An unknown tokenizer fails as `trigram` does before SQLite 3.34. A newer SQLite has indexed the runs first."""
+    names(root)
+    monkeypatch.setattr(database, "TRIGRAM_TABLE", database.TRIGRAM_TABLE.replace("trigram", request.param))
+    database.supports_trigrams.cache_clear()
+    yield
+    database.supports_trigrams.cache_clear()
 
 
 def names(root: Path, **filters: Any) -> str:
@@ -92,6 +103,7 @@ def names(root: Path, **filters: Any) -> str:
         ({"text": "again", "rule": "votes-are-kept"}, ""),
     ],
 )
+@pytest.mark.usefixtures("tokenizer")
 def test_runs_are_found(root: Path, filters: dict[str, Any], found: str) -> None:
     assert names(root, **filters) == found
 
@@ -113,6 +125,7 @@ def test_failures_say_when_how_often_and_where(root: Path) -> None:
     assert [(one.runs, one.of) for one in only] == [(("b",), 3)], "valid runs count too"
 
 
+@pytest.mark.usefixtures("tokenizer")
 def test_it_follows_the_folders(root: Path) -> None:
     names(root)
     shutil.rmtree(root / "a")
@@ -127,7 +140,7 @@ def test_it_follows_the_folders(root: Path) -> None:
 
 
 def test_a_file_that_is_being_copied(root: Path) -> None:
-    """It gets longer, and that does not change the folder."""
+    """A growing file does not change its directory's timestamp."""
     verdict = root / "b" / "verdict.json"
     whole = verdict.read_bytes()
     verdict.write_bytes(whole[:50])
@@ -167,7 +180,7 @@ def damage_the_middle(file: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "harm",
+    "damage",
     [
         lambda file: shutil.rmtree(file.parent),
         lambda file: file.write_bytes(b""),
@@ -176,37 +189,37 @@ def damage_the_middle(file: Path) -> None:
         damage_the_middle,
     ],
 )
-def test_it_is_made_anew_from_the_folders_with_the_same_content(root: Path, harm: Any) -> None:
+def test_it_is_rebuilt_from_the_folders_with_the_same_content(root: Path, damage: Any) -> None:
     before = content(root)
-    harm(root / ".index" / "runs.sqlite")
+    damage(root / ".index" / "runs.sqlite")
     with Index(root) as index:
         assert (index.runs(), index.failures()) == before
     assert content(root) == before
 
 
 @pytest.mark.parametrize("left", [b"", b"no database" * 1000], ids=["emptied", "overwritten"])
-def test_damage_while_it_is_made_anew(root: Path, left: bytes) -> None:
-    harms = [left]
+def test_damage_while_it_is_rebuilt(root: Path, left: bytes) -> None:
+    damages = [left]
 
-    def harm_once(done: int, of: int) -> None:
-        if harms:
-            (root / ".index" / "runs.sqlite").write_bytes(harms.pop())
+    def damage_once(done: int, of: int) -> None:
+        if damages:
+            (root / ".index" / "runs.sqlite").write_bytes(damages.pop())
 
     with Index(root) as index:
-        index.update(harm_once)
-        assert not harms
+        index.update(damage_once)
+        assert not damages
         assert len(index.runs()) == 5
 
 
 def test_damage_that_keeps_coming_is_reported_in_a_sentence(root: Path) -> None:
-    def harm(done: int, of: int) -> None:
+    def damage(done: int, of: int) -> None:
         (root / ".index" / "runs.sqlite").write_bytes(b"no database" * 1000)
 
     with Index(root) as index, pytest.raises(StoreError, match="is damaged again"):
-        index.update(harm)
+        index.update(damage)
 
 
-def test_an_open_index_sees_one_that_another_has_made_anew(root: Path) -> None:
+def test_an_open_index_sees_one_that_another_has_rebuilt(root: Path) -> None:
     with Index(root) as index:
         index.update()
         assert [run.name for run in index.runs()] == [*"abcde"]
@@ -216,7 +229,7 @@ def test_an_open_index_sees_one_that_another_has_made_anew(root: Path) -> None:
         assert [run.name for run in index.runs()] == [*"abcdf"]
 
 
-def test_an_index_of_another_version_is_made_anew(root: Path) -> None:
+def test_an_index_of_another_version_is_rebuilt(root: Path) -> None:
     import sqlite3
 
     before = content(root)
@@ -238,7 +251,7 @@ def test_where_nothing_can_be_written_it_is_in_the_cache(
 
 
 def use_it(root: Path, number: int) -> list[bool]:
-    """Whether it sees its own runs."""
+    """Returns, for each round, whether the process saw its own runs."""
     seen = []
     for turn in range(6):
         write(root, f"{number}x{turn}", 6, [STALE])

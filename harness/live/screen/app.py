@@ -1,9 +1,12 @@
-"""The screen as a whole: it shows what comes through a run's door, and says there what is typed."""
+"""The Textual application of `raftstorm live`: shows a run's events and sends it the user's commands."""
 
 from __future__ import annotations
 
+import textwrap
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Final
@@ -11,7 +14,7 @@ from typing import Any, ClassVar, Final
 from rich.text import Text
 from textual.app import App, ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
+from textual.containers import Horizontal, Vertical
 from textual.events import Resize
 from textual.widgets import Static
 
@@ -23,126 +26,136 @@ from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.harness.live.screen.story import WRONG, Story
 from raftstorm.results.text import printable
 
-PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "keys")
+PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "progress", "keys")
 PAGE: Final = 8
-"""Lines, or columns."""
-IDLE: Final = "Enter: type a command   q: leave, and the session goes on"
-STOPPING: Final = "stopping: faults are healed, then judging (Ctrl-C again: at once)"
+"""The lines or columns scrolled by one key press."""
+SLOW_S: Final = 1.0
+"""A command that takes longer than this shows progress."""
+STOPPING: Final = "stopping gracefully; press Ctrl-C again to abort"
+
+
+@dataclass(eq=False)
+class PendingCommand:
+    line: str
+    sent_s: float = field(default_factory=time.monotonic)
+    logged: bool = False
 
 
 class LiveScreen(App[None]):
-    """`interrupt`: what Ctrl-C does; without it, it leaves. `end`: the event that ended the run, once it has come.
-    `lost`: the run went without one."""
+    """The live screen. Ctrl-C calls `interrupt`, or detaches if there is none."""
 
     CSS = """
     #head { height: 1; background: $primary-darken-2; color: $text; text-style: bold; }
     #head { text-wrap: nowrap; text-overflow: ellipsis; }
     #nodes, #faults, #clients { height: auto; padding: 0 1; }
-    #faults, #clients, #story { border-top: solid $surface-lighten-3; border-title-color: $text-muted; }
-    #story { height: 1fr; min-height: 2; padding: 0 1; background: $background; scrollbar-size-vertical: 1; }
+    #faults, #clients, #log { border-top: solid $surface-lighten-3; border-title-color: $text-muted; }
+    #log { height: 1fr; min-height: 2; padding: 0 1; background: $background; scrollbar-size-vertical: 1; }
     #alarm { display: none; height: auto; max-height: 4; padding: 0 1; background: $error-darken-2; text-style: bold; }
-    #keys { height: 1; padding: 0 1; background: $surface; }
-    .judged #nodes, .judged #faults, .judged #clients { display: none; }
+    #progress { display: none; height: 1; padding: 0 1; color: $text-warning; }
+    #prompt, #keys { height: 1; padding: 0 1; background: $surface; }
+    #prompt Static { width: 2; text-style: bold; }
+    CommandLine { width: 1fr; }
+    CommandLine > .input--placeholder { color: $text-muted; }
+    .log-only #nodes, .log-only #faults, .log-only #clients { display: none; }
+    .finished #log { padding: 0; }
     """
     ENABLE_COMMAND_PALETTE = False
-    BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("f10", "stop", priority=True),
-        Binding("ctrl+c", "interrupt", priority=True),
-    ]
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("ctrl+c", "interrupt", priority=True)]
 
     def __init__(self, folder: Path, interrupt: Callable[[], object] | None = None) -> None:
         super().__init__()
+        self.end: Mapping[str, Any] | None = None
+        """The run's final event, once it has arrived."""
+        self.lost = False
+        """True if the run disappeared without a final event."""
         self._folder = folder
         self._interrupt = interrupt or self.exit
-        self._door: Connection | None = None
+        self._client: Connection | None = None
         self._phase, self._phase_s = "starting", time.monotonic()
         self._status: Mapping[str, Any] | None = None
-        self._known: Mapping[str, Any] = {}
-        self._load: float | None = None
-        """What clients do when they do not pause."""
+        self._vocabulary: Mapping[str, Any] = {}
+        self._resume_load: float | None = None
         self._refreshing = False
-        self._shown_keys: Sequence[keys.Key] = ()
-        self._wrong_s: float | None = None
-        """When the run was seen to be wrong."""
-        self.end: Mapping[str, Any] | None = None
-        self.lost = False
+        self._shortcuts: Sequence[keys.Key] = ()
+        self._violation_s: float | None = None
+        self._stop_warning = ""
+        self._pending: list[PendingCommand] = []
+        self._held: list[Mapping[str, Any]] = []
+        """Events that wait for a pending response, which may make them redundant."""
+        # Widgets are kept rather than queried, because events can still arrive during shutdown.
         self._panels = {name: Static(id=name, markup=False) for name in PANELS}
-        """Held, not looked for: events may still come while the screen is taken down."""
-        self._story = Story()
-        self._line = CommandLine(self._candidates)
+        self._event_log = Story()
+        self._prompt = CommandLine(self._candidates, self._submit)
 
     def compose(self) -> ComposeResult:
-        with Vertical():  # if there is too much, this is cut off, and not the line for commands
+        with Vertical():  # clipped on a small terminal, so that the prompt stays visible
             yield from (self._panels[name] for name in ("head", "nodes", "faults", "clients"))
-            yield self._story
+            yield self._event_log
         yield self._panels["alarm"]
-        yield self._line
+        yield self._panels["progress"]
+        yield Horizontal(Static(">"), self._prompt, id="prompt")
         yield self._panels["keys"]
 
-    def _bind(self, shown: Sequence[keys.Key]) -> None:
-        """To these keys, and to others that need not be shown."""
-        self._shown_keys = shown
-        self._line.keys = {
-            "U": partial(self._say, keys.HEAL.says),
-            "n": partial(self._line.begin, "note "),
-            "space": self._pause,
-            "q": self.exit,
-            "up": partial(self._read, y=-1),
-            "down": partial(self._read, y=1),
-            "left": partial(self._read, x=-PAGE),
-            "right": partial(self._read, x=PAGE),
-            "pageup": partial(self._read, y=-PAGE),
-            "pagedown": partial(self._read, y=PAGE),
-            **{key.name: partial(self._say, key.says) for key in shown if key.says},
-        }
-        self._show_keys()
-
     def on_mount(self) -> None:
-        self._panels["nodes"].update(Text("The nodes start.", "dim"))
+        self._panels["nodes"].update(Text("Starting the nodes…", "dim"))
         self._panels["faults"].update(Text("none", "dim"))
-        self._panels["faults"].border_title = "faults in force"
-        self._panels["clients"].border_title = "clients, the last minute"
-        self._line.focus()
-        self._line.tell(IDLE)
+        self._panels["faults"].border_title = "active faults"
+        self._panels["clients"].border_title = "clients, last minute"
+        self._prompt.focus()
         self._bind(keys.USUAL)
-        self.set_interval(1, self._show_head)
+        self.set_interval(1, self._tick)
         self.run_worker(self._follow(), exit_on_error=True)
 
-    # What comes through the door.
+    def _bind(self, shortcuts: Sequence[keys.Key]) -> None:
+        self._shortcuts = shortcuts
+        scroll = partial(self._event_log.scroll_relative, animate=False)
+        actions: dict[str, Callable[[], object]] = {
+            "f1": partial(self._submit, "help"),
+            "f6": self._toggle_load,
+            "escape": self._cancel,
+            "pageup": partial(scroll, y=-PAGE),
+            "pagedown": partial(scroll, y=PAGE),
+            **{key.name.lower(): partial(self._submit, key.command) for key in (keys.HEAL, *shortcuts) if key.command},
+        }
+        if self.end is not None:
+            arrows = {"up": (0, -1), "down": (0, 1), "left": (-PAGE, 0), "right": (PAGE, 0)}
+            actions |= {name: partial(scroll, *step) for name, step in arrows.items()}
+            actions |= {"q": self.exit, "escape": self.exit}
+        self._prompt.keys = actions
+        self._show_keys()
+
+    # Events.
 
     async def _follow(self) -> None:
-        """Until the run is over. A connection that breaks is made again."""
+        """Handles events until the run ends, reconnecting if the connection breaks."""
         while self.end is None:
             try:
-                self._door = await Connection.to(self._folder)
+                self._client = await Connection.to(self._folder)
             except CannotRun:
                 self.lost = True
                 self.exit()
                 return
-            await self._hear(self._door)
-            self._door = None
+            self.run_worker(self._subscribe(self._client))
+            async for event in self._client.events():
+                self._handle(event)
+            self._client = None
 
-    async def _hear(self, door: Connection) -> None:
-        self.run_worker(self._greet(door))
-        async for event in door.events():
-            self._take(event)
-
-    async def _greet(self, door: Connection) -> None:
+    async def _subscribe(self, client: Connection) -> None:
         try:
-            answer = await door.ask(["watch"])
+            response = await client.ask(["watch"])
         except RaftstormError:
             return
-        self._story.forget()
-        for event in answer.get("past", ()):
-            self._take(event)
-        self._phase = answer["phase"]
+        self._event_log.reset()
+        for event in response.get("past", ()):
+            self._handle(event)
+        self._phase = response["phase"]
         self._show_head()
-        await self._look()
+        await self._fetch_status()
 
-    def _take(self, event: Mapping[str, Any]) -> None:
+    def _handle(self, event: Mapping[str, Any]) -> None:
         match event["event"]:
             case "status":
-                self._show(event["status"])
+                self._show_status(event["status"])
                 return
             case "phase":
                 self._phase, self._phase_s, self._status = event["text"], time.monotonic(), None
@@ -150,135 +163,173 @@ class LiveScreen(App[None]):
             case kind if kind in WRONG:
                 self._alarm(event)
             case "back":
-                self._go_back(event["at_s"])
+                self._rewind(event["at_s"])
+                if self._pending:
+                    return
             case "end":
                 self._finish(event)
                 return
+            case "still":
+                self.run_worker(self._fetch_vocabulary())
             case "fault" | "leader":
-                self.run_worker(self._look())
-        self._story.tell(event)
+                self.run_worker(self._fetch_status())
+        if self._pending:
+            self._held.append(event)
+        else:
+            self._event_log.add(event)
 
-    def _go_back(self, to_s: float) -> None:
-        self._story.go_back(to_s)
-        self._panels["alarm"].display = self._wrong_s is not None and self._wrong_s <= to_s
+    def _rewind(self, to_s: float) -> None:
+        self._held.clear()
+        self._event_log.rewind(to_s)
+        self._panels["alarm"].display = self._violation_s is not None and self._violation_s <= to_s
 
-    async def _look(self) -> None:
-        """At once, and not only at the next full second."""
-        if self._door is None or self._refreshing:
+    async def _fetch_status(self) -> None:
+        """Updates the panels without waiting for the next periodic status."""
+        if self._client is None or self._refreshing:
             return
         self._refreshing = True
-        try:
-            if status := (await self._door.ask(["status"]))["status"]:
-                self._show(status)
-        except RaftstormError:
-            pass
-        finally:
-            self._refreshing = False
+        with suppress(RaftstormError):
+            if status := (await self._client.ask(["status"]))["status"]:
+                self._show_status(status)
+        self._refreshing = False
 
-    def _show(self, status: Mapping[str, Any]) -> None:
-        if not self._known:
-            self._known = {"load": status.get("load")}
-            self.run_worker(self._learn())
+    async def _fetch_vocabulary(self) -> None:
+        if self._client is None:
+            return
+        with suppress(RaftstormError):
+            self._vocabulary = await self._client.ask(["words"])
+            self._resume_load = self._resume_load or self._vocabulary.get("load")
+            if "step" in self._vocabulary["verbs"]:
+                self._bind(keys.VIRTUAL)
+
+    def _show_status(self, status: Mapping[str, Any]) -> None:
+        if not self._vocabulary:
+            self.run_worker(self._fetch_vocabulary())
         self._status = status
-        self._load = status.get("load") if status.get("load") != 0 else self._load
+        if status.get("load") != 0:
+            self._resume_load = status.get("load")
         width = self.size.width - 2
         self._panels["nodes"].update(panels.nodes(status, width))
         self._panels["faults"].update(panels.faults(status, width))
         self._panels["clients"].update(panels.clients(status))
         self._show_head()
 
-    async def _learn(self) -> None:
-        if self._door is not None:
-            try:
-                self._known = await self._door.ask(["words"])
-            except RaftstormError:
-                return
-            self._load = self._load or self._known.get("load")
-            if "step" in self._known["verbs"]:
-                self._bind(keys.VIRTUAL)
-
     def _show_head(self) -> None:
         seconds = time.monotonic() - self._phase_s
-        exact = self._shown_keys == keys.VIRTUAL
+        exact = self._shortcuts == keys.VIRTUAL
         parts = [self._phase] if self.end is not None else panels.headline(self._phase, self._status, seconds, exact)
         self._panels["head"].update(printable(f" {'  │  '.join([*parts, self._folder.name])}"), layout=False)
 
     def _alarm(self, event: Mapping[str, Any]) -> None:
-        self._wrong_s = event.get("at_s", 0.0)
+        self._violation_s = event.get("at_s", 0.0)
         alarm = self._panels["alarm"]
-        alarm.update(Text(printable(f"✗ {event['event'].upper()}: {event['text']}")))
+        alarm.update(Text(printable(f"✗ {WRONG[event['event']].upper()}: {event['text']}")))
         alarm.display = True
 
     def _finish(self, event: Mapping[str, Any]) -> None:
-        """Shows the verdict in the place of all that has ended."""
         self.end = event
-        self.add_class("judged")
+        self.add_class("log-only", "finished")
         self._panels["alarm"].display = False
-        self._story.conclude(event.get("summary") or event["text"])
+        summary = event.get("summary") or event["text"]
+        if self._stop_warning and event["verdict"] == "unknown":
+            summary = f"{textwrap.fill(self._stop_warning, self.size.width - 2)}\n\n{summary}"
+        self._event_log.show_verdict(summary)
         self._phase, self._status = event["text"], None
-        self._line.tell("")
         self._show_head()
+        self._prompt.placeholder = "The run has ended."
         self._bind(keys.AFTERWARDS)
 
-    # What is said.
+    # Commands.
 
-    def on_command_line_said(self, event: CommandLine.Said) -> None:
-        self._say(event.line)
+    def _submit(self, line: str) -> None:
+        if line in ("q", "quit", "exit"):
+            self.exit()
+        elif self.end is None:
+            self.remove_class("log-only")
+            self.run_worker(self._execute(PendingCommand(line)))
 
-    def _say(self, line: str) -> None:
-        if self._door is not None and self.end is None:
-            self._line.tell(f"… {line}")
-            self.run_worker(self._ask(self._door, line.split()))
-
-    async def _ask(self, door: Connection, words: Sequence[str]) -> None:
-        """The answer stands where it was asked; what has no room there is shown among the events."""
+    async def _execute(self, command: PendingCommand) -> None:
+        self._pending.append(command)
+        self.set_timer(SLOW_S, self._tick)
         try:
-            answer, refused = await door.ask(words), False
+            if self._client is None:
+                raise CannotRun("The screen is not connected to the run yet.")
+            response = {**await self._client.ask(command.line.split()), "event": "response"}
         except RaftstormError as error:
-            answer, refused = {"text": f"✗ {error}"}, True
-        text = answer["text"]
-        if "status" not in answer and ("\n" in text or len(text) > self.size.width - 3):  # a status is in sight anyway
-            self._story.tell({"event": "refused" if refused else "answer", "text": text, "at_s": answer.get("at_s")})
-            text, refused = IDLE, False
-        self._line.tell(text, refused)
+            response = {"event": "refused", "text": f"✗ {error}"}
+        self._pending.remove(command)
+        self._stop_warning = response.get("warning", self._stop_warning)
+        if self.end is None:
+            self._held = [event for event in self._held if event["text"] not in response["text"]]
+            self._log_command(command, response.get("at_s"))
+            self._event_log.add(response)
+            self._event_log.anchor()
+            self.call_after_refresh(self._make_room, response["text"])
+        self._tick()
 
-    def _pause(self) -> None:
-        """Or go on as before."""
-        pauses = self._status is not None and self._status.get("load") == 0
-        self._say("load 0" if not pauses else f"load {'max' if self._load is None else self._load}")
+    def _log_command(self, command: PendingCommand, at_s: float | None = None) -> None:
+        """Logs the command, followed by the events that arrived while it was pending."""
+        if not command.logged:
+            command.logged = True
+            self._event_log.add({"event": "command", "text": f"> {command.line}", "at_s": at_s})
+        for event in self._held:
+            self._event_log.add(event)
+        self._held.clear()
 
-    def action_stop(self) -> None:
-        self._say("stop")
+    def _make_room(self, response: str) -> None:
+        """Hides the panels until Esc or the next command, if a response would not fit below them."""
+        width = max(1, self.size.width - 3)
+        needed = 1 + sum(len(textwrap.wrap(line, width)) or 1 for line in response.splitlines())
+        if needed > self._event_log.size.height:
+            self.add_class("log-only")
+        self._show_keys()
+
+    def _tick(self) -> None:
+        """Updates the title bar and the progress of slow commands."""
+        self._show_head()
+        now_s = time.monotonic()
+        slow = [command for command in self._pending if now_s - command.sent_s >= SLOW_S and self.end is None]
+        for command in slow:
+            self._log_command(command)
+        self._panels["progress"].display = bool(slow)
+        if slow:
+            waiting = "; ".join(f"{command.line} ({now_s - command.sent_s:.0f} s)" for command in slow)
+            self._panels["progress"].update(printable(f"in progress: {waiting}"))
+
+    def _toggle_load(self) -> None:
+        paused = self._status is not None and self._status.get("load") == 0
+        self._submit(f"load {self._resume_load or 'max'}" if paused else "load 0")
+
+    def _cancel(self) -> None:
+        self._prompt.clear()
+        self.remove_class("log-only")
+        self._show_keys()
 
     def action_interrupt(self) -> None:
         if self.end is not None:
             self.exit()
             return
-        self._line.tell(STOPPING)
+        self._event_log.add({"event": "response", "text": STOPPING})
         self._interrupt()
-
-    def _read(self, x: int = 0, y: int = 0) -> None:
-        self._story.scroll_relative(x, y, animate=False)
-
-    def on_command_line_turned(self) -> None:
-        self._show_keys()
 
     def on_input_changed(self) -> None:
         self._show_keys()
 
     def _candidates(self, line: str) -> list[str]:
-        force = self._status["faults"] if self._status else ()
-        return candidates(line, self._known, [fault["fault"] for fault in force])
+        active = self._status["faults"] if self._status else ()
+        return candidates(line, self._vocabulary, [fault["fault"] for fault in active])
 
     def _show_keys(self) -> None:
-        """The keys, or while somebody types what may come next."""
-        text = keys.shown(self._shown_keys)
-        if self._line.typing:
-            words = self._candidates(self._line.value)
-            text = Text(printable("  ".join(words)) if words else "Enter: do it   Esc: leave it")
+        """Shows the shortcuts, or the completions while the user is typing."""
+        text = keys.shown(self._shortcuts)
+        if self.end is None and self._prompt.value:
+            words = self._candidates(self._prompt.value)
+            text = Text(printable("  ".join(words)) if words else "Enter: run   Esc: clear")
             text.truncate(self.size.width - 2, overflow="ellipsis")
+        elif self.end is None and self.has_class("log-only"):
+            text = keys.shown([keys.Key("Esc", "show the cluster")])
         self._panels["keys"].update(text)
 
     def on_resize(self, event: Resize) -> None:
         if self._status is not None:
-            self._show(self._status)
+            self._show_status(self._status)

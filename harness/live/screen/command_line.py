@@ -1,104 +1,58 @@
-"""The line on which commands are typed, with completion (Tab) and history (up and down). While nobody types there,
-single keys do the common things.
-
-It always has the focus. If the first key went elsewhere, those typed quickly after it would too, and do other things.
-"""
+"""The command prompt, with completion and history. It always has the focus, and only Enter submits a command."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final
 
-from textual.events import Key, Paste
-from textual.message import Message
+from textual.events import Key
 from textual.widgets import Input
 
 from raftstorm.harness.live.screen.completion import completed
-from raftstorm.results.text import printable
-
-BEGIN: Final = ("enter", "colon")
 
 
 class CommandLine(Input):
-    """`candidates`: what the last word of a line may become."""
+    """Passes each entered line to `submit`. `candidates` lists the completions of a line's last word."""
 
-    DEFAULT_CSS = """
-    CommandLine.-textual-compact { padding: 0 1; }
-    CommandLine.idle, CommandLine.idle:focus { background: $background; }
-    CommandLine.idle > .input--cursor { background: $background; color: $text-muted; text-style: none; }
-    CommandLine > .input--placeholder { color: $text-muted; }
-    CommandLine.refused > .input--placeholder, CommandLine.refused:focus > .input--cursor { color: $text-error; }
-    """
-
-    class Turned(Message):
-        """Somebody begins to type, or leaves it."""
-
-    class Said(Message):
-        def __init__(self, line: str) -> None:
-            super().__init__()
-            self.line = line
-
-    def __init__(self, candidates: Callable[[str], list[str]]) -> None:
-        super().__init__(compact=True, select_on_focus=False, classes="idle")
+    def __init__(self, candidates: Callable[[str], list[str]], submit: Callable[[str], object]) -> None:
+        super().__init__(
+            compact=True, select_on_focus=False, placeholder="Type a command, ? for help, or quit to detach"
+        )
         self.cursor_blink = False
-        self._candidates = candidates
         self.keys: Mapping[str, Callable[[], object]] = {}
-        """What single keys do, by their names."""
+        """Actions by key name. They take precedence over editing."""
+        self._candidates = candidates
+        self._submit = submit
         self._history: list[str] = []
-        self._at = 0
-        self.typing = False
+        self._position = 0
 
-    def tell(self, text: str, refused: bool = False) -> None:
-        """What stands there while nobody types."""
-        self.placeholder = printable(text)
-        self.set_class(refused, "refused")
-
-    def begin(self, text: str = "") -> None:
-        """With these words, or none."""
-        self.typing = True
-        self.remove_class("idle")
-        self._at = len(self._history)
-        self._fill(text)
-
-    def _leave(self) -> None:
-        self.typing = False
-        self.add_class("idle")
-        self._fill("")
+    async def _on_key(self, event: Key) -> None:
+        actions: dict[str, Callable[[], object]] = {
+            "enter": self._enter,
+            "tab": lambda: self._fill(completed(self.value, self._candidates(self.value))),
+            "up": lambda: self._recall(-1),
+            "down": lambda: self._recall(1),
+            **self.keys,
+        }
+        if not self.value:
+            actions["question_mark"] = lambda: self._submit("help")
+        if action := actions.get(event.key):
+            action()
+            event.stop()
+            event.prevent_default()
 
     def _fill(self, text: str) -> None:
         self.value = text
         self.cursor_position = len(text)
-        self.post_message(self.Turned())
 
-    def _on_paste(self, event: Paste) -> None:
-        if not self.typing:
-            self.begin()
-
-    async def _on_key(self, event: Key) -> None:
-        if not self.typing:
-            act = self.begin if event.key in BEGIN else self.keys.get(event.key)
-        else:
-            act = {
-                "enter": self._say,
-                "escape": self._leave,
-                "tab": lambda: self._fill(completed(self.value, self._candidates(self.value))),
-                "up": lambda: self._remember(-1),
-                "down": lambda: self._remember(1),
-            }.get(event.key)
-        if act is not None:
-            act()
-        if act is not None or not self.typing:
-            event.stop()
-            event.prevent_default()
-
-    def _say(self) -> None:
-        line = self.value.strip()
-        self._leave()
+    def _enter(self) -> None:
+        line = self.value.lstrip(">: ").strip()  # a line copied from the manual includes its prompt
+        self._fill("")
         if line:
             if self._history[-1:] != [line]:
                 self._history.append(line)
-            self.post_message(self.Said(line))
+            self._submit(line)
+        self._position = len(self._history)
 
-    def _remember(self, step: int) -> None:
-        self._at = max(0, min(len(self._history), self._at + step))
-        self._fill((*self._history, "")[self._at])
+    def _recall(self, step: int) -> None:
+        self._position = max(0, min(len(self._history), self._position + step))
+        self._fill((*self._history, "")[self._position])

@@ -1,4 +1,4 @@
-"""What may come next in a command."""
+"""Tab completion for live commands."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from itertools import takewhile
 from typing import Any, Final
 
 TIMES: Final = ("5s", "10s", "30s", "2m")
-_AFTER: Final[Mapping[str, Sequence[str]]] = {
+_ARGUMENTS: Final[Mapping[str, Sequence[str]]] = {
     "drawn": ("on", "off"),
     "load": ("0", "100", "500", "max"),
     "again": ("--for", "--hold"),
@@ -16,38 +16,38 @@ _AFTER: Final[Mapping[str, Sequence[str]]] = {
     "run until leader": ("changes",),
     "back": ("100ms", "1s", "10s"),
 }
-_ENOUGH: Final = ("note", "heal", "status", "stop", "step", "messages", "hold", "drop", "deliver")
-"""What follows, if anything, is nobody's to guess."""
+_NO_COMPLETION: Final = ("help", "note", "heal", "status", "stop", "step", "messages", "hold", "drop", "deliver")
+"""Commands whose arguments cannot be completed."""
 
 
-def candidates(line: str, known: Mapping[str, Any], faults: Sequence[str]) -> list[str]:
-    """Words that the last one of the line may become. `known`: the answer to `words`; `faults`: those in force."""
-    *before, begun = line.split(" ")
+def candidates(line: str, vocabulary: Mapping[str, Any], faults: Sequence[str]) -> list[str]:
+    """Lists the completions of the last word, given the response to `words` and the active fault ids."""
+    *before, prefix = line.split(" ")
     before = [word for word in before if word]
-    return [word for word in _next(before, known, faults) if word.startswith(begun) and word != begun]
+    return [word for word in _next(before, vocabulary, faults) if word.startswith(prefix) and word != prefix]
 
 
-def _next(before: Sequence[str], known: Mapping[str, Any], faults: Sequence[str]) -> Sequence[str]:
+def _next(before: Sequence[str], vocabulary: Mapping[str, Any], faults: Sequence[str]) -> Sequence[str]:
     if not before:
-        return [verb for verb in known.get("verbs", ()) if verb != "words"]
+        return [verb for verb in vocabulary.get("verbs", ()) if verb != "words"]
     verb, *rest = before
-    if verb in _ENOUGH:
+    if verb in _NO_COMPLETION:
         return ()
     if verb == "undo":
         return () if rest else faults
     if before[-1] == "--for":
         return TIMES
-    if verb in _AFTER:
-        return _AFTER.get(" ".join(before), ())
-    names = [name for name in known.get("nodes", ()) if name not in rest]
-    variants = known.get("kinds", {}).get(verb, ()) if not rest else ()
+    if verb in _ARGUMENTS:
+        return _ARGUMENTS.get(" ".join(before), ())
+    names = [name for name in vocabulary.get("nodes", ()) if name not in rest]
+    variants = vocabulary.get("kinds", {}).get(verb, ()) if not rest else ()
     groups = ("/",) if verb == "partition" and rest and rest[-1] != "/" else ()
-    lasting = () if not rest or {"--for", "--hold"} & set(rest) else ("--for", "--hold")
-    return [*names, *(name for name in variants if name not in names), *groups, *lasting]
+    duration_flags = () if not rest or {"--for", "--hold"} & set(rest) else ("--for", "--hold")
+    return [*names, *(name for name in variants if name not in names), *groups, *duration_flags]
 
 
 def completed(line: str, words: Sequence[str]) -> str:
-    """The line with as much of the next word as is certain, and a space after a whole one."""
+    """Extends the line by the candidates' common prefix, and adds a space if there is only one."""
     if not words:
         return line
     kept = line[: len(line) - len(line.split(" ")[-1])]

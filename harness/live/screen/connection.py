@@ -1,4 +1,4 @@
-"""A run's door, for a program with an event loop of its own."""
+"""An asyncio client for the control socket."""
 
 from __future__ import annotations
 
@@ -13,55 +13,55 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.live.entrance import reachable, request
 
 MOST_BYTES: Final = 64 * 1024 * 1024
-"""Of a message: with what happened before, one may be long."""
+"""The response to `watch` includes past events and can be large."""
 
 
 class Connection:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, name: str) -> None:
         self._reader = reader
         self._writer = writer
-        self._over = f"The run {name} is over."
-        self._asked = 0
-        self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
+        self._ended_message = f"The run {name} has ended."
+        self._request_id = 0
+        self._pending: dict[int, asyncio.Future[dict[str, Any]]] = {}
 
     @classmethod
     async def to(cls, folder: Path) -> Connection:
-        """Raises CannotRun where nobody is behind the door."""
+        """Connects to a run. Raises CannotRun if it is not running."""
         try:
             with reachable(folder) as path:
                 reader, writer = await asyncio.open_unix_connection(path, limit=MOST_BYTES)
         except OSError as error:
-            raise CannotRun(f"The run {folder.name} is not going on.") from error
+            raise CannotRun(f"The run {folder.name} is not running.") from error
         return cls(reader, writer, folder.name)
 
     async def ask(self, words: Sequence[str]) -> dict[str, Any]:
-        """The answer, while somebody goes through `events`. Raises BadInput with what was wrong, where it was."""
-        self._asked += 1
-        line = request(self._asked, words)
+        """Returns a command's response, or raises BadInput. Another task must be iterating over `events`."""
+        self._request_id += 1
+        line = request(self._request_id, words)
         if self._writer.is_closing():
-            raise BadInput(self._over)
-        answer = self._answers[self._asked] = asyncio.get_running_loop().create_future()
+            raise BadInput(self._ended_message)
+        response = self._pending[self._request_id] = asyncio.get_running_loop().create_future()
         self._writer.write(line)
-        message: dict[str, Any] = await answer
+        message: dict[str, Any] = await response
         if "error" in message:
             raise BadInput(message["error"])
         return message
 
     async def events(self) -> AsyncIterator[dict[str, Any]]:
-        """What happens, once `watch` was asked: until the connection ends."""
+        """Yields events and dispatches responses until the connection closes."""
         try:
             while (line := await self._reader.readline()).endswith(b"\n"):
                 message: dict[str, Any] = msgspec.json.decode(line)
                 if "event" in message:
                     yield message
-                elif (answer := self._answers.pop(message.get("id") or 0, None)) and not answer.done():
-                    answer.set_result(message)
-                    await asyncio.sleep(0)  # whoever asked gets the answer before later events
+                elif (response := self._pending.pop(message.get("id") or 0, None)) and not response.done():
+                    response.set_result(message)
+                    await asyncio.sleep(0)  # deliver the response before later events
         except OSError:
             pass
         finally:
             self._writer.close()
-            for answer in self._answers.values():
-                if not answer.done():
-                    answer.set_result({"error": self._over})
-            self._answers.clear()
+            for response in self._pending.values():
+                if not response.done():
+                    response.set_result({"error": self._ended_message})
+            self._pending.clear()

@@ -1,4 +1,4 @@
-"""Single keys, for what hands do most. They are shown at the bottom while nobody types."""
+"""Keyboard shortcuts. They are all function keys, so that typed text can never trigger one."""
 
 from __future__ import annotations
 
@@ -10,31 +10,29 @@ from rich.text import Text
 
 class Key(NamedTuple):
     name: str
-    does: str
-    says: str = ""
-    """The command; nothing where there is more to it."""
+    label: str
+    command: str = ""
+    """The command to send. It is empty if the screen handles the key itself."""
 
 
-KILL: Final = Key("k", "kill leader", "kill leader")
-CUT: Final = Key("p", "cut it off", "cut leader")
-UNDO: Final = Key("u", "undo", "undo")
-HEAL: Final = Key("U", "heal all", "heal")
-NOTE: Final = Key("n", "note")
-STOP: Final = Key("F10", "stop")
+KILL: Final = Key("F2", "kill leader", "kill leader")
+CUT: Final = Key("F3", "isolate", "isolate leader")
+UNDO: Final = Key("F4", "undo", "undo")
+HEAL: Final = Key("F5", "heal", "heal")
+STOP: Final = Key("F10", "stop", "stop")
 
-USUAL: Final = (KILL, CUT, UNDO, HEAL, NOTE, Key("space", "pause"), STOP)
+USUAL: Final = (KILL, CUT, UNDO, HEAL, Key("F6", "pause load"), STOP)
 VIRTUAL: Final = (
     *(KILL, CUT, UNDO),
-    *(Key("space", "run 1s", "run 1s"), Key("s", "step", "step"), Key("b", "back", "back")),
+    *(Key("F6", "run 1s", "run 1s"), Key("F7", "step", "step"), Key("F8", "back", "back")),
     STOP,
 )
-"""Where time stands still until somebody lets it go on."""
-AFTERWARDS: Final = (Key("↑ ↓ ← → PgUp PgDn", "read on"), Key("q", "leave"))
+AFTERWARDS: Final = (Key("↑ ↓ ← → PgUp PgDn", "scroll"), Key("q", "quit"))
 
 
 def shown(keys: Iterable[Key]) -> Text:
     text = Text(no_wrap=True, overflow="ellipsis")
     for key in keys:
         text.append(key.name, "bold reverse")
-        text.append(f" {key.does}  ")
+        text.append(f" {key.label}  ")
     return text

@@ -1,5 +1,4 @@
-"""What there is to see, as text out of a `status` (docs/reference/control-protocol.md). Colour only repeats what
-characters say."""
+"""Renders the screen's panels from a `status` object. No information is conveyed by colour alone."""
 
 from __future__ import annotations
 
@@ -19,22 +18,22 @@ WHOLE: Final = "·"
 LEVELS: Final = " ▁▂▃▄▅▆▇█"
 MINUTE_S: Final = 60
 FAST_MS: Final = 1.0
-"""The lowest bar of a latency. Each further one is half a power of ten more, up to 3 s."""
+"""The latency of the lowest bar. Each level adds half an order of magnitude, up to 3 s."""
 RIGHT_S: Final = 0.1
-"""A clock that is less far off is right."""
+"""Smaller clock offsets are shown as in sync."""
 OFF_S: Final = 1.0
-"""One that is so far off is worth a look."""
+"""Larger clock offsets are highlighted."""
 MOST_FAULTS: Final = 4
 
 
 def nodes(status: Status, width: int) -> Text:
-    """A line for each node, with what it sends to whom."""
+    """Renders one line per node, with the state of its outgoing links."""
     known = status["nodes"]
     names = [node["name"] for node in known]
     widest = min(max(map(len, [*names, "node"])), 16)
     links = _links(status["faults"])
-    room = (width - widest - 50) // max(1, len(names))
-    column = min(max(map(len, names), default=0), 8, room - 1) + 1
+    space = (width - widest - 50) // max(1, len(names))
+    column = min(max(map(len, names), default=0), 8, space - 1) + 1
     text = Text(no_wrap=True, overflow="crop")
     heading = f"{'node':{widest}}   {'role':<13}{'term':>5}{'commit':>8}{'clock':>9}  {'faults':<8}"
     text.append(heading, "dim")
@@ -56,10 +55,10 @@ def _node(node: Mapping[str, Any], faults: Sequence[Mapping[str, Any]], widest: 
     leads = role == "leader"
     text = Text(f"{printable(name)[:widest]:{widest}} ", "bold" if leads else "")
     if role is None:
-        text.append(f"{CUT} {'no answer':<35}", "bold red")
+        text.append(f"{CUT} {'no response':<35}", "bold red")
     else:
         text.append(f"{'★' if leads else ' '} {printable(role)[:13]:<13}", "green" if leads else "")
-        text.append(f"{_known(node.get('term')):>5}{_known(node.get('commit')):>8}")
+        text.append(f"{_optional(node.get('term')):>5}{_optional(node.get('commit')):>8}")
         offset_s = node.get("offset_s")
         text.append(f"{clock(offset_s):>9}", "bold yellow" if abs(offset_s or 0.0) >= OFF_S else "dim")
     hits = " ".join(fault["fault"] for fault in faults if name in fault.get("targets", ()) and not fault.get("links"))
@@ -67,21 +66,21 @@ def _node(node: Mapping[str, Any], faults: Sequence[Mapping[str, Any]], widest: 
     return text
 
 
-def _known(number: int | None) -> str:
+def _optional(number: int | None) -> str:
     return "" if number is None else str(number)
 
 
 def clock(offset_s: float | None) -> str:
-    """How far a clock is ahead, where that is known."""
+    """Formats a clock offset, if it is known."""
     if offset_s is None:
         return ""
     return (
-        "right" if abs(offset_s) < RIGHT_S else f"{offset_s:+.1f} s" if abs(offset_s) < 1000 else f"{offset_s:+.0f} s"
+        "in sync" if abs(offset_s) < RIGHT_S else f"{offset_s:+.1f} s" if abs(offset_s) < 1000 else f"{offset_s:+.0f} s"
     )
 
 
 def _links(faults: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-    """By link, what is done to it."""
+    """Maps each affected link to its symbol."""
     marks: dict[str, str] = {}
     for fault in faults:
         mark = CUT if fault.get("kind") == "partition" else DISTURBED
@@ -91,34 +90,34 @@ def _links(faults: Sequence[Mapping[str, Any]]) -> dict[str, str]:
 
 
 def faults(status: Status, width: int) -> Text:
-    """Those in force, with what is left of their time. The newest are last."""
+    """Renders the active faults and their remaining time, newest last."""
     text = Text(no_wrap=True, overflow="ellipsis")
-    force = status["faults"]
-    if not force:
+    active = status["faults"]
+    if not active:
         return Text("none", "dim")
-    shown = force if len(force) <= MOST_FAULTS else force[1 - MOST_FAULTS :]
-    if len(shown) < len(force):
-        text.append(f"{len(force) - len(shown)} older ones, and\n", "dim")
+    shown = active if len(active) <= MOST_FAULTS else active[1 - MOST_FAULTS :]
+    if len(shown) < len(active):
+        text.append(f"{len(active) - len(shown)} older faults not shown\n", "dim")
     for number, fault in enumerate(shown):
         until_s = fault.get("until_s")
         left = "until undone" if until_s is None else f"{max(0.0, until_s - status['at_s']):.0f} s left"
         what = f"{printable(fault['fault']):<4}{printable(fault['text'])}"
-        room = max(10, width - len(left) - 2)
+        space = max(10, width - len(left) - 2)
         text.append("\n" if number else "")
-        text.append(f"{what if len(what) <= room else what[: room - 1] + '…':<{room}}", "yellow")
+        text.append(f"{what if len(what) <= space else what[: space - 1] + '…':<{space}}", "yellow")
         text.append(f"  {left}")
     return text
 
 
 def clients(status: Status) -> Text:
-    """The last minute, a second each, the newest at the right end."""
+    """Renders sparklines of the last minute, one character per second."""
     seconds = status["seconds"][-MINUTE_S:]
     newest: Mapping[str, Any] = seconds[-1] if seconds else {}
-    most = max([1, *(second["ok"] + second["failed"] for second in seconds)])
+    peak = max([1, *(second["ok"] + second["failed"] for second in seconds)])
     text = Text(no_wrap=True, overflow="crop")
     rows = (
-        ("ok", [_share(second["ok"], most) for second in seconds], f"{newest.get('ok', 0)}/s", "green"),
-        ("failed", [_share(second["failed"], most) for second in seconds], f"{newest.get('failed', 0)}/s", "red"),
+        ("ok", [_share(second["ok"], peak) for second in seconds], f"{newest.get('ok', 0)}/s", "green"),
+        ("failed", [_share(second["failed"], peak) for second in seconds], f"{newest.get('failed', 0)}/s", "red"),
         ("p50", [_latency(second.get("p50_ms")) for second in seconds], _milliseconds(newest.get("p50_ms")), "cyan"),
         ("p99", [_latency(second.get("p99_ms")) for second in seconds], _milliseconds(newest.get("p99_ms")), "cyan"),
     )
@@ -130,21 +129,21 @@ def clients(status: Status) -> Text:
     return text
 
 
-def _share(count: int, most: int) -> int:
-    """Whatever there is shows."""
-    return min(8, -(-8 * count // most))
+def _share(count: int, peak: int) -> int:
+    """Rounds up, so that any nonzero count is visible."""
+    return min(8, -(-8 * count // peak))
 
 
-def _latency(taken_ms: float | None) -> int:
-    return 0 if taken_ms is None else min(8, 1 + max(0, round(2 * log10(max(taken_ms, FAST_MS) / FAST_MS))))
+def _latency(latency_ms: float | None) -> int:
+    return 0 if latency_ms is None else min(8, 1 + max(0, round(2 * log10(max(latency_ms, FAST_MS) / FAST_MS))))
 
 
-def _milliseconds(taken_ms: float | None) -> str:
-    return "none" if taken_ms is None else f"{taken_ms:.0f} ms"
+def _milliseconds(latency_ms: float | None) -> str:
+    return "none" if latency_ms is None else f"{latency_ms:.0f} ms"
 
 
 def headline(phase: str, status: Status | None, seconds: float, exact: bool = False) -> Iterator[str]:
-    """What is going on, in parts. `seconds`: since the phase began. `exact`: the time of the run to the millisecond."""
+    """Yields the parts of the title bar. `seconds` is the phase's age, and `exact` adds milliseconds."""
     if status is None:
         yield f"{phase}, {seconds:.0f} s"
         return
@@ -152,6 +151,6 @@ def headline(phase: str, status: Status | None, seconds: float, exact: bool = Fa
     yield f"{phase} {status['at_s']:.3f} s" if exact else f"{phase} {minutes}:{rest:02}"
     leaders = [node for node in status["nodes"] if node.get("role") == "leader"]
     newest = max(leaders, key=lambda node: node.get("term") or 0, default=None)
-    yield "nobody leads" if newest is None else f"{newest['name']} leads term {newest.get('term')}"
+    yield "no leader" if newest is None else f"{newest['name']} leads term {newest.get('term')}"
     load = status.get("load")
-    yield "clients pause" if load == 0 else "clients at full speed" if load is None else f"load {load:g}/s"
+    yield "clients paused" if load == 0 else "clients at full speed" if load is None else f"load {load:g}/s"

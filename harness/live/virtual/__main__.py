@@ -1,4 +1,4 @@
-"""The simulation's own process, from what is wanted to a run folder."""
+"""The simulator process of a live run: receives a start request, runs the debugger and stores the result."""
 
 from __future__ import annotations
 
@@ -24,39 +24,39 @@ from raftstorm.results.store import RunFolder
 
 def main() -> None:
     tune_process()
-    line = Line(socket.socket(fileno=sys.stdin.fileno()))
-    wanted = msgspec.json.decode(line.receive(), type=Wanted)
+    channel = Line(socket.socket(fileno=sys.stdin.fileno()))
+    request = msgspec.json.decode(channel.receive(), type=Wanted)
     try:
-        _play(wanted, line)
+        _play(request, channel)
     except (RaftstormError, StoreError) as error:
-        line.send({"failed": str(error)})
+        channel.send({"failed": str(error)})
     else:
-        line.send({"kept": True})
+        channel.send({"kept": True})
     os._exit(0)
 
 
-def _play(wanted: Wanted, line: Line) -> None:
-    """Raises StoreError where the run cannot be kept, and BadInput for a changed node that cannot be simulated."""
-    folder, experiment = RunFolder(Path(wanted.folder)), wanted.experiment
+def _play(request: Wanted, channel: Line) -> None:
+    """Raises StoreError if the run cannot be stored, and BadInput if the node source cannot be simulated."""
+    folder, experiment = RunFolder(Path(request.folder)), request.experiment
     if experiment.node_source is not None:
         node_loader.load_node_source(experiment.node_source)
-    from raftstorm.harness.live.virtual.player import Player  # with the node that is in force now
+    from raftstorm.harness.live.virtual.player import Player  # after the node source is loaded
     from raftstorm.harness.simulation.record import keep
 
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
     plan = create_plan(experiment, read_schedule(experiment))
-    begun = folder.run()
+    metadata = folder.run()
 
-    def note(moments: Sequence[Moment], now_ns: int) -> None:
-        told = {"asked": experiment, "findings": [], "by_hand": moments, "stood_ns": now_ns}
-        with suppress(StoreError):  # it is only for a session that is killed
-            folder.save_run({**begun, "simulation": msgspec.to_builtins(told)})
+    def save_position(commands: Sequence[Moment], now_ns: int) -> None:
+        position = {"asked": experiment, "findings": [], "by_hand": commands, "stood_ns": now_ns}
+        with suppress(StoreError):  # only needed if the run is killed
+            folder.save_run({**metadata, "simulation": msgspec.to_builtins(position)})
 
-    player = Player(plan, line, note, wanted.opening)
-    player.play()
-    by_hand = msgspec.to_builtins(player.by_hand)
-    keep(plan, folder, player.simulation.outcome, player.post, wanted.command, by_hand)
+    debugger = Player(plan, channel, save_position, request.opening)
+    debugger.play()
+    by_hand = msgspec.to_builtins(debugger.by_hand)
+    keep(plan, folder, debugger.simulation.outcome, debugger.post, request.command, by_hand)
 
 
 if __name__ == "__main__":

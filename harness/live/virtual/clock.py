@@ -1,4 +1,4 @@
-"""A virtual world that asks before anything happens."""
+"""A virtual world with a hook before every event."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from raftstorm.harness.world.virtual import VirtualWorld
 
 
 class StandingWorld(VirtualWorld):
-    """`before` is called before each event, and may take as long as it likes, and do things."""
+    """Calls `before` ahead of each event. The hook may block, and may change the simulation."""
 
     def __init__(self, seed: int, forks: Sequence[Fork], before: Callable[[], object]) -> None:
         super().__init__(seed, forks=forks)
         self._before: Callable[[], object] | None = before
         self.events = 0
-        """How many there were."""
+        """The number of events processed so far."""
 
     @property
     def due_ns(self) -> int:
-        """When the next event is."""
+        """The time of the next event."""
         return self._now if self._queue or not self._heap else self._heap[0][0]
 
     def pass_to(self, time_ns: int) -> None:
-        """Nothing is left to happen before."""
+        """Moves the clock forward. No event may be due before `time_ns`."""
         self._now = max(self._now, time_ns)
 
     def _step(self) -> bool:

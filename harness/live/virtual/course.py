@@ -1,4 +1,4 @@
-"""How far time goes on: by so many seconds, until something has come about, or until something is done."""
+"""The `run` and `step` commands, which advance virtual time by a duration or to a breakpoint."""
 
 from __future__ import annotations
 
@@ -10,88 +10,88 @@ from typing import Any, Final
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.virtual.clock import StandingWorld
 from raftstorm.harness.live.virtual.until import CONDITIONS, Sight
-from raftstorm.harness.run.steering import parser as said
+from raftstorm.harness.run.steering import parser
 from raftstorm.harness.world.virtual import NS
 
 MOST_S: Final = 600.0
-"""That time goes on for at once."""
 PATIENCE_S: Final = 60.0
-"""So long something is waited for."""
+"""The virtual time after which `run until` gives up."""
 BUSY_S: Final = 20.0
-"""Of real time, after which whoever waits gets an answer: time stands still where it is by then."""
+"""The real time after which the simulation pauses early, so that the client does not time out."""
 
 Answer = dict[str, Any]
 
 
 @dataclass(frozen=True)
 class Course:
-    """Time goes on until `over`, which is asked before each event."""
+    """A stretch of simulation that continues until `done`, which is evaluated before each event."""
 
-    over: Callable[[], bool]
-    answer: Callable[[], Answer]
+    done: Callable[[], bool]
+    response: Callable[[], Answer]
     until_ns: int = 0
-    """What the clock shows then, if nothing is left to happen before."""
-    tried: bool = False
-    """If the answer is an error, it is as if nothing had been said."""
+    """The clock moves on to this time afterwards, if no event is due before it."""
+    rewind_on_error: bool = False
+    """If true, an error response rewinds to before the command."""
 
 
 class Courses:
-    """Those that somebody asks for. `status`: what is answered where there is nothing better to say. `called`: whether
-    somebody does not wait for the answer and wants something else."""
+    """Turns commands into advances. `status` is the default response; `interrupted` detects a new command."""
 
     def __init__(
-        self, world: StandingWorld, sight: Sight, status: Callable[[], Answer], called: Callable[[], bool]
+        self, world: StandingWorld, observer: Sight, status: Callable[[], Answer], interrupted: Callable[[], bool]
     ) -> None:
         self._world = world
-        self._sight = sight
+        self._observer = observer
         self._status = status
-        self._called = called
+        self._interrupted = interrupted
 
     def run(self, rest: Sequence[str]) -> Course:
-        """`run 5s`, `run until answer`. Raises BadInput."""
+        """Handles `run 5s` and `run until CONDITION`. Raises BadInput."""
         if rest and rest[0] == "until":
             return self.until(" ".join(rest[1:]))
         if len(rest) != 1:
-            raise BadInput(f"run takes a time, or what to wait for: run 5s; run until {', '.join(CONDITIONS)}.")
-        seconds = said.duration(rest[0])
+            raise BadInput(f"run takes a duration or a condition: run 5s; run until {', '.join(CONDITIONS)}.")
+        seconds = parser.duration(rest[0])
         if not 0 < seconds <= MOST_S:
             raise BadInput(f"run takes up to {MOST_S:g} s at once.")
         world = self._world
         ends, busy = world.now() + round(seconds * NS), self._busy()
 
-        def come() -> Answer:
-            answer = self._status()
+        def respond() -> Answer:
+            response = self._status()
             if world.due_ns <= ends:
-                answer["text"] += f"; {(ends - world.now()) / NS:.1f} s are left, but this took long: say it again"
-            return answer
+                response["text"] += f"; {(ends - world.now()) / NS:.1f} s remain; use run again to continue"
+            return response
 
-        return Course(lambda: world.due_ns > ends or busy(), come, ends)
+        return Course(lambda: world.due_ns > ends or busy(), respond, ends)
 
     def until(self, condition: str) -> Course:
-        """Its first word is enough. Raises BadInput."""
+        """Advances to a breakpoint, which may be abbreviated to its first word. Raises BadInput."""
         condition = next((name for name in CONDITIONS if name.split()[0] == condition), condition)
         if condition not in CONDITIONS:
-            raise said.unknown(condition, list(CONDITIONS))
-        seen, world = CONDITIONS[condition](self._sight), self._world
+            raise parser.unknown(condition, list(CONDITIONS))
+        check, world = CONDITIONS[condition](self._observer), self._world
         began, ends, busy = world.now(), world.now() + round(PATIENCE_S * NS), self._busy()
-        words: list[str] = []
+        hits: list[str] = []
 
-        def over() -> bool:
-            words[:] = filter(None, [seen()])
-            return bool(words) or world.due_ns > ends or busy()
+        def done() -> bool:
+            hits[:] = filter(None, [check()])
+            return bool(hits) or world.due_ns > ends or busy()
 
-        def come() -> Answer:
-            if words:
-                return {"text": f"{words[0]}{later(world.now() - began)}"}
-            return {"text": f"not within {(world.now() - began) / NS:.3g} s: {self._status()['text']}"}
+        def respond() -> Answer:
+            election = self._observer.election
+            if hits and election.get("text", "").startswith(f"{hits[0]},"):
+                return {"text": election["text"]}  # already timed from the fault that caused it
+            if hits:
+                return {"text": f"{hits[0]}{later(world.now() - began)}"}
+            return {"text": f"not reached within {(world.now() - began) / NS:.3g} s: {self._status()['text']}"}
 
-        return Course(over, come)
+        return Course(done, respond)
 
     def _busy(self) -> Callable[[], bool]:
-        """Whether it has taken too long since now, or somebody calls. It is asked before each event, and looks now and
-        then."""
+        """Returns a cheap test for whether to pause early, because of a timeout or a new command."""
         ends_s, world = time.monotonic() + BUSY_S, self._world
-        return lambda: world.events % 1024 == 0 and (time.monotonic() > ends_s or self._called())
+        return lambda: world.events % 1024 == 0 and (time.monotonic() > ends_s or self._interrupted())
 
 
 def later(passed_ns: int) -> str:

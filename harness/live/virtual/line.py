@@ -1,4 +1,4 @@
-"""Between the process that has the door and the simulation's: what is said is answered in its order."""
+"""The connection between the control process and the simulator process. Responses follow request order."""
 
 from __future__ import annotations
 
@@ -15,8 +15,11 @@ from raftstorm.harness.run.config.experiment import Experiment
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """What a session begins with. `folder`: of its run, which holds the schedule, if there is one. `command`: what was
-    typed. `opening`: where time is to stand still first; None: where the main phase begins."""
+    """The first message to the simulator.
+
+    `folder` is the run directory, which holds any schedule, and `command` is the user's command line. The simulation
+    first pauses at `opening`, or else at the start of the main phase.
+    """
 
     experiment: Experiment
     folder: str
@@ -25,24 +28,26 @@ class Wanted(msgspec.Struct, frozen=True):
 
 
 class Line:
-    """The simulation's end. Nothing is read ahead, which a copy of this process would miss. When the other end is gone,
-    this process ends."""
+    """The simulator's end of the connection. The process exits when the other end closes.
+
+    It never reads ahead, because a checkpoint that takes over would miss the buffered data.
+    """
 
     def __init__(self, connection: socket.socket) -> None:
         self._connection = connection
 
     def receive(self) -> bytes:
-        """One line."""
+        """Blocks until one line has been read."""
         data = b""
         while not data.endswith(b"\n"):
-            there = self._connection.recv(65536, socket.MSG_PEEK)
-            if not there:
+            available = self._connection.recv(65536, socket.MSG_PEEK)
+            if not available:
                 os._exit(0)
-            data += self._connection.recv(there.find(b"\n") + 1 or len(there))
+            data += self._connection.recv(available.find(b"\n") + 1 or len(available))
         return data
 
-    def hears(self) -> bool:
-        """Whether something was said that nobody has received."""
+    def has_input(self) -> bool:
+        """Returns whether a command is waiting to be read."""
         return bool(select.select([self._connection], [], [], 0)[0])
 
     def send(self, message: Mapping[str, Any]) -> None:

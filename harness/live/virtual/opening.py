@@ -1,4 +1,4 @@
-"""A stored simulated run, opened just before its first contradiction: the same seed and what was said make it again."""
+"""Reopens a stored simulated run just before its first anomaly, by replaying its seed and commands."""
 
 from __future__ import annotations
 
@@ -19,45 +19,44 @@ from raftstorm.results.formats import written_by
 from raftstorm.results.store import RunFolder
 
 
-class _Told(msgspec.Struct):
-    """What run.json tells of a simulation."""
+class _StoredSimulation(msgspec.Struct):
+    """The `simulation` object of run.json."""
 
     asked: Experiment
     findings: list[dict[str, Any]] = []
     by_hand: tuple[Moment, ...] = ()
     stood_ns: int | None = None
-    """Of a session that was killed: where time stood still."""
+    """Where the run was last paused, if it was killed."""
 
 
 def stored_run(folder: RunFolder, into: RunFolder, command: str) -> Wanted:
-    """`into`: the folder of the session. Raises BadInput for a run that cannot be made again."""
+    """Builds the request that replays `folder` as the new run `into`. Raises BadInput."""
     run = folder.run()
     if "simulation" not in run:
         raise BadInput(f"{folder.name} was not simulated: only a run in virtual time (--cluster sim) can be opened.")
     try:
-        told = msgspec.convert(run["simulation"], _Told)
+        stored = msgspec.convert(run["simulation"], _StoredSimulation)
     except msgspec.ValidationError as error:
-        raise BadInput(f"{folder.name} cannot be made again by this version: {plainly(error)}.") from error
-    way = _way(folder, run, told)
+        raise BadInput(f"{folder.name} cannot be replayed by this version: {plainly(error)}.") from error
+    target = _seek_target(folder, run, stored)
     if run.get("version") != version("raftstorm"):
-        way.answer["text"] += f"; {written_by(run.get('version'))} made this run, so it may go another way here"
-    return Wanted(told.asked, str(into.path.resolve()), command, way)
+        target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"
+    return Wanted(stored.asked, str(into.path.resolve()), command, target)
 
 
-def _way(folder: RunFolder, run: Mapping[str, Any], told: _Told) -> Way:
-    """To where it was killed, or to its first contradiction; else to the end of what somebody did by hand; else to its
-    beginning."""
-    if told.stood_ns is not None:
-        return Way(told.by_hand, NEVER, told.stood_ns, {"text": "time stands still where the session was killed"})
-    at_ns, why = min(_contradictions(folder, told), default=(None, ""))
+def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> Way:
+    """Chooses the first that exists of: the point of a kill, the first anomaly, the last command, and the start."""
+    if stored.stood_ns is not None:
+        return Way(stored.by_hand, NEVER, stored.stood_ns, {"text": "paused where the run was killed"})
+    at_ns, why = min(_anomaly_times(folder, stored), default=(None, ""))
     if at_ns is not None:
-        before = tuple(moment for moment in told.by_hand if moment.at_ns <= at_ns)
-        return Way(before, NEVER, at_ns, {"text": f"time stands still just before this: {why}"})
-    still = {"text": "time stands still: nothing contradicts itself in this run"}
-    if told.by_hand:
-        *earlier, last = told.by_hand
-        return Way(tuple(earlier), last.event, last.at_ns, still)
-    return Way((), NEVER, _main_ns(run), still)
+        before = tuple(command for command in stored.by_hand if command.at_ns <= at_ns)
+        return Way(before, NEVER, at_ns, {"text": f"paused just before: {why}"})
+    paused = {"text": "paused; this run has no anomalies"}
+    if stored.by_hand:
+        *earlier, last = stored.by_hand
+        return Way(tuple(earlier), last.event, last.at_ns, paused)
+    return Way((), NEVER, _main_ns(run), paused)
 
 
 def _main_ns(run: Mapping[str, Any]) -> int:
@@ -65,9 +64,9 @@ def _main_ns(run: Mapping[str, Any]) -> int:
     return begins
 
 
-def _contradictions(folder: RunFolder, told: _Told) -> Iterator[tuple[int, str]]:
-    """From when on each can be seen coming, and what it is."""
-    for finding in told.findings:
+def _anomaly_times(folder: RunFolder, stored: _StoredSimulation) -> Iterator[tuple[int, str]]:
+    """Yields the time just before each anomaly, and its description."""
+    for finding in stored.findings:
         yield finding["time"] - 1, finding["text"]
     anomalies = [each for each in (folder.verdict() or {}).get("anomalies", ()) if each.get("operations")]
     if not anomalies:

@@ -1,12 +1,10 @@
-"""The past: copies of the simulation's process that wait where it was.
+"""Checkpoints for rewinding a simulation, implemented as a chain of forked processes.
 
-A process that is to be remembered forks, and waits for its child, which goes on. To go back, the child writes down
-where to, and ends; its parent goes there, or ends as well if it is too late itself. So each process has one child at
-most and waits for it, and a child dies with its parent: nothing is left behind, whoever is killed.
+At a checkpoint the process forks and waits while its child continues. To rewind, the child writes the target to a
+shared file and exits. Its parent replays up to the target, or also exits if it is past it. Each process has at most one
+child, which dies with it, so killing any of them leaves nothing behind.
 
-Going on from a copy takes time, and a copy takes memory. So there is not one for each command, but one for every few
-thousand events; what lies between is done again. The longer a session, the further apart are new copies, and there are
-never more than `MOST_COPIES`.
+Checkpoints cost memory, so they are thousands of events apart, and further apart as the run grows.
 """
 
 from __future__ import annotations
@@ -21,69 +19,69 @@ import msgspec
 from raftstorm.harness.simulation.copies import fork
 
 EVENTS: Final = 5000
-"""From one copy to the next: so many are done again in about a tenth of a second."""
+"""The initial distance between checkpoints. Replaying it takes about 0.1 s."""
 MOST_COPIES: Final = 64
 FURTHER: Final = 16
-"""After so many copies the next ones are twice as far apart."""
+"""The distance doubles after each group of this many checkpoints."""
 NEVER: Final = 2**63 - 1
-"""The number of no event."""
+"""An event number that is never reached."""
 GO_BACK: Final = 3
-"""The exit code of a process that has written down where to."""
+"""The exit code of a process that has written a rewind target."""
 
 
 class Moment(msgspec.Struct, frozen=True):
-    """Just before something was said. Of what only lets time pass, `acts` is False: it is not done again."""
+    """A command and when it was issued. `acts` is False if it only advanced time and needs no replay."""
 
     event: int
-    """How many events there were before."""
+    """The number of simulator events before the command."""
     at_ns: int
     do: tuple[str, ...]
     acts: bool = True
 
 
 class Way(msgspec.Struct, frozen=True):
-    """Where to: the time stands at `at_ns`, or before the event of this number, whichever is first."""
+    """Where to pause: at `at_ns` or before event number `event`, whichever comes first."""
 
-    moments: tuple[Moment, ...]
-    """All that was said until then."""
+    commands: tuple[Moment, ...]
+    """All commands issued up to the target."""
     event: int
     at_ns: int
-    answer: dict[str, Any]
-    """To whoever wanted that, on arrival."""
+    response: dict[str, Any]
+    """The response to send on arrival."""
     lost: bool = False
-    """Nobody wanted that: who went on has ended by itself."""
+    """True if the rewind recovers from a crashed child rather than following a command."""
 
 
 class Past:
     def __init__(self) -> None:
-        self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - as long as the process, and its copies
-        self._copies = 0
+        self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - shared with all forks
+        self._count = 0
         self.due = 0
-        """Before which event the next copy is to be made."""
+        """The event number of the next checkpoint."""
 
-    def remember(self, moments: tuple[Moment, ...], event: int, at_ns: int) -> Way | None:
-        """None: go on. Else somebody has come back, and this is where they want to go."""
-        self._copies += 1
-        further = EVENTS << self._copies // FURTHER
-        self.due = event + further if self._copies < MOST_COPIES else NEVER
+    def take(self, commands: tuple[Moment, ...], event: int, at_ns: int) -> Way | None:
+        """Takes a checkpoint. Returns None at first, and a target each time the simulation rewinds to here."""
+        self._count += 1
+        interval = EVENTS << self._count // FURTHER
+        self.due = event + interval if self._count < MOST_COPIES else NEVER
         gc.collect()
-        gc.freeze()  # what nobody looks at is not copied
-        here, way = Way(moments, event, at_ns, {}), None
+        gc.freeze()  # keeps the collector from dirtying shared pages
+        here, target = Way(commands, event, at_ns, {}), None
         while (child := fork()) != 0:
-            earlier, way = way, self._left_by(child, here)
-            if earlier is not None and earlier.lost and way.lost:
-                os._exit(1)  # it cannot go on from here
-        return way
+            earlier, target = target, self._wait_for_target(child, here)
+            if earlier is not None and earlier.lost and target.lost:
+                os._exit(1)  # two crashes in a row
+        return target
 
-    def leave(self, way: Way) -> NoReturn:
-        """Ends this process: an earlier copy goes there."""
+    def rewind(self, target: Way) -> NoReturn:
+        """Exits this process, so that an earlier checkpoint takes over and seeks the target."""
         self._file.seek(0)
         self._file.truncate()
-        self._file.write(msgspec.json.encode(way))
+        self._file.write(msgspec.json.encode(target))
         os._exit(GO_BACK)
 
-    def _left_by(self, child: int, here: Way) -> Way:
-        """Where this copy is to go. It ends where the session is over, or an earlier one is wanted."""
+    def _wait_for_target(self, child: int, here: Way) -> Way:
+        """Waits for the child and returns its target. Exits if the run is over or the target is earlier."""
         _, status = os.waitpid(child, 0)
         code = os.waitstatus_to_exitcode(status)
         if code == 0:
@@ -91,9 +89,9 @@ class Past:
         self._file.seek(0)
         written = self._file.read()
         if code != GO_BACK or not written:
-            lost = f"The process of the simulation has ended ({code}): it is {here.at_ns / 1e9:.3f} s again."
-            return msgspec.structs.replace(here, answer={"error": lost}, lost=True)
-        way = msgspec.json.decode(written, type=Way)
-        if len(way.moments) < len(here.moments) or way.event < here.event or way.at_ns < here.at_ns:
+            lost = f"The simulator process exited ({code}); rewound to {here.at_ns / 1e9:.3f} s."
+            return msgspec.structs.replace(here, response={"error": lost}, lost=True)
+        target = msgspec.json.decode(written, type=Way)
+        if len(target.commands) < len(here.commands) or target.event < here.event or target.at_ns < here.at_ns:
             os._exit(GO_BACK)
-        return way
+        return target

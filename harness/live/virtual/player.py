@@ -1,7 +1,7 @@
-"""The simulation's own process. It has no threads and no event loop, so that it can fork.
+"""Runs a simulation under interactive control. It uses no threads and no asyncio, so that it can fork.
 
-Before each event it looks whether time is to stand still, and there waits for what is said. What changes the course of
-things is done just then, or as a task of the virtual world, for which time goes on until it is done.
+Before each event, the debugger decides whether to pause and read commands. A command either takes effect at once, or
+runs as a task in the virtual world while time advances.
 """
 
 from __future__ import annotations
@@ -20,156 +20,161 @@ from raftstorm.harness.live.virtual.line import Line
 from raftstorm.harness.live.virtual.past import NEVER, Moment, Past, Way
 from raftstorm.harness.live.virtual.until import Sight
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.steering import parser as said
-from raftstorm.harness.run.steering.controller import Steering, status_answer
+from raftstorm.harness.run.steering import parser
+from raftstorm.harness.run.steering.controller import STOPPING, Steering, status_answer
+from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.simulation.guest import Guest
 from raftstorm.harness.simulation.post import Post
 from raftstorm.harness.simulation.simulate import Simulation
 from raftstorm.harness.world.virtual import NS
 
 Note = Callable[[Sequence[Moment], int], object]
-"""note(moments, now_ns): what has changed the course of things until now."""
+"""A callback that stores the state-changing commands so far and the current time."""
 
 
 class Player:
-    """`opening`: where time is to stand still first; None: where the main phase begins. `note` is called whenever time
-    stands still, so that a session that is killed can be opened again."""
+    """First pauses at `opening`, or at the main phase. `save` lets a killed run be reopened where it was."""
 
-    def __init__(self, plan: Plan, line: Line, note: Note, opening: Way | None = None) -> None:
+    def __init__(self, plan: Plan, channel: Line, save: Note, opening: Way | None = None) -> None:
         experiment = plan.experiment
         assert experiment.seed is not None
-        self._line = line
-        self._note = note
+        self._channel = channel
+        self._save = save
         self._world = StandingWorld(experiment.seed, experiment.forks, self._before_event)
         self.post = Post()
         self.simulation = Simulation(plan, self.post, world=self._world, steered=True)
-        self._guest = Guest(self.simulation.cluster, plan.workloads)
-        self._courses = Courses(self._world, Sight(self.simulation, self.post, self._guest), self._status, line.hears)
-        self._past = Past()
-        self._moments: tuple[Moment, ...] = ()
-        """All that was said until now."""
-        self._noted: tuple[int, int] | None = None
-        """How much had been said, and when, when it was noted last; None: what was noted is void."""
-        self._again: deque[Moment] = deque()
-        """What is to be done again on the way to a moment."""
-        self._travels = False
-        """Whether it is on such a way: then nothing that happens is reported."""
-        self._course = Course(self._is_ready, self._begun) if opening is None else self._toward(opening)
+        self._client = Guest(self.simulation.cluster, plan.workloads)
+        self._observer = Sight(self.simulation, self.post, self._client)
+        self._stepper = Courses(self._world, self._observer, self._status, channel.has_input)
+        self._checkpoints = Past()
+        self._commands: tuple[Moment, ...] = ()
+        """Every command that has advanced or changed the simulation."""
+        self._saved: tuple[int, int] | None = None
+        """The command count and time last saved, or None if they are out of date."""
+        self._to_replay: deque[Moment] = deque()
+        """The commands left to replay during a seek."""
+        self._seeking = False
+        """True during a seek, when no events are published."""
+        self._advance = Course(self._is_ready, self._ready_response) if opening is None else self._seek(opening)
         self._phases = 0
         self._findings = 0
         self._ending = False
-        """Whether somebody has said that the main phase is to end."""
-        self._left = False
-        """Whether nobody wants to say anything any more."""
-        self._over = False
+        """True once `stop` has been executed or replayed."""
+        self._detached = False
+        """True once no more commands are read."""
+        self._finished = False
 
     @property
     def by_hand(self) -> list[Moment]:
-        """What changed the course of things."""
-        return [moment for moment in self._moments if moment.acts]
+        """The commands that changed the simulation."""
+        return [command for command in self._commands if command.acts]
 
     def play(self) -> None:
-        """Until somebody says stop. When the run is over one can still look at it, and go back."""
+        """Runs until `stop`. A simulation that has ended can still be inspected and rewound."""
         self.simulation.run()
-        self._over = True
-        if not self._left:
-            self._travels = False
-            self._look_around()
-            self._tell({"event": "phase", "text": "over"})
-            self._line.send({"text": f"{self._ended_words()}: go back, or stop", "at_s": self._now_s})
-        while not self._left:
-            self._course = self._next()
+        self._finished = True
+        if not self._detached:
+            self._seeking = False
+            self._publish_changes()
+            self._publish({"event": "phase", "text": "over"})
+            self._channel.send({"text": f"{self._end_message()}: use back or stop", "at_s": self._now_s})
+        while not self._detached:
+            self._advance = self._read_commands()
 
-    def _ended_words(self) -> str:
+    def _end_message(self) -> str:
         findings = self.simulation.outcome.findings
         return f"the run has ended: {findings[-1].text}" if findings else "the run has ended"
 
     # Between two events.
 
     def _before_event(self) -> None:
-        if self._world.events >= self._past.due:
-            way = self._past.remember(self._moments, self._world.events, self._world.now())
-            if way is not None:
-                self._course = self._toward(way)
-        self._look_around()
+        if self._world.events >= self._checkpoints.due:
+            target = self._checkpoints.take(self._commands, self._world.events, self._world.now())
+            if target is not None:
+                self._advance = self._seek(target)
+        self._publish_changes()
         while True:
-            self._do_again()
-            if not self._course.over():
+            self._replay_due_commands()
+            if not self._advance.done():
                 return
-            self._stand_still()
-            self._course = self._next()
+            self._pause()
+            self._advance = self._read_commands()
 
-    def _do_again(self) -> None:
-        while self._again and self._again[0].event == self._world.events:
-            moment = self._again.popleft()
-            self._world.pass_to(moment.at_ns)
-            self._moments = (*self._moments, moment)
-            if moment.acts:
-                self._act(moment.do)
+    def _replay_due_commands(self) -> None:
+        while self._to_replay and self._to_replay[0].event == self._world.events:
+            command = self._to_replay.popleft()
+            self._world.pass_to(command.at_ns)
+            self._commands = (*self._commands, command)
+            if command.acts:
+                self._apply(command.do)
 
-    def _stand_still(self) -> None:
-        course = self._course
-        if self._world.due_ns > course.until_ns:
-            self._world.pass_to(course.until_ns)
-        answer = course.answer()
-        if "error" in answer and course.tried:
-            self._return(answer)
-        if self._travels:
-            self._travels = False
-            self._tell({"event": "back", "at_s": self._now_s, "text": answer.get("text", "back")})
-            self._tell({"event": "phase", "text": self._phase})
-        if self._steering is not None:
-            self._tell({"event": "status", "at_s": self._now_s, **self._status()})
-        self._line.send({**answer, "at_s": self._now_s})
+    def _pause(self) -> None:
+        advance = self._advance
+        if self._world.due_ns > advance.until_ns:
+            self._world.pass_to(advance.until_ns)
+        response = advance.response()
+        if "error" in response and advance.rewind_on_error:
+            self._undo_last_command(response)
+        if self._seeking:
+            self._seeking = False
+            self._publish({"event": "back", "at_s": self._now_s, "text": response.get("text", "back")})
+            self._publish({"event": "phase", "text": self._phase})
+        if self._controller is not None:
+            self._publish({"event": "status", "at_s": self._now_s, **self._status()})
+        self._channel.send({**response, "at_s": self._now_s})
 
-    def _next(self) -> Course:
-        """What is said is done. It returns when time is to go on."""
+    def _read_commands(self) -> Course:
+        """Executes commands until one of them advances time."""
         while True:
-            self._remember()
-            words = msgspec.json.decode(self._line.receive(), type=list[str])
+            self._save_position()
+            words = msgspec.json.decode(self._channel.receive(), type=list[str])
             try:
-                done = self._obey(words)
+                result = self._execute(words)
             except RaftstormError as error:
-                done = {"error": str(error)}
-            if isinstance(done, Course):
-                return done
-            self._line.send({**done, "at_s": self._now_s})
+                result = {"error": str(error)}
+            if isinstance(result, Course):
+                return result
+            self._channel.send({**result, "at_s": self._now_s})
 
-    def _remember(self) -> None:
-        """Where a session that is killed would be opened again: to the second, since that takes a file."""
-        said, now = len(self._moments), self._world.now()
+    def _save_position(self) -> None:
+        """Saves the position after each state-changing command, and otherwise once per virtual second."""
+        count, now = len(self._commands), self._world.now()
         if (
-            self._noted is None
-            or (self._moments and self._moments[-1].acts and said > self._noted[0])
-            or (now - self._noted[1] > NS)
+            self._saved is None
+            or (self._commands and self._commands[-1].acts and count > self._saved[0])
+            or (now - self._saved[1] > NS)
         ):
-            self._noted = said, now
-            self._note(self.by_hand, now)
+            self._saved = count, now
+            self._save(self.by_hand, now)
 
-    def _look_around(self) -> None:
-        """Whether a phase has begun, or something was found."""
+    def _publish_changes(self) -> None:
+        """Publishes new phases, leaders and invariant violations."""
         outcome = self.simulation.outcome
         if len(outcome.phases) > self._phases:
             self._phases = len(outcome.phases)
             name = outcome.phases[-1]["name"]
-            self._tell({"event": "phase", "text": name})
-            if name == "main" and self._steering is not None:
-                self._steering.listen(self._tell)
+            self._publish({"event": "phase", "text": name})
+            if name == "main" and self._controller is not None:
+                self._controller.listen(self._publish)
+                self._controller.listen(self._observer.record_election)
+                self._controller.polls_leader = False
                 if self._ending:
-                    self._steering.finish()
+                    self._controller.finish()
+        if self._phase == "main" and self._controller is not None and (leader := self._observer.leader):
+            self._controller.observe_leader(*leader)
         if len(outcome.findings) > self._findings:
             self._findings = len(outcome.findings)
-            self._tell({"event": "finding", "at_s": self._now_s, "text": outcome.findings[-1].text})
+            self._publish({"event": "finding", "at_s": self._now_s, "text": outcome.findings[-1].text})
 
-    def _tell(self, event: Answer) -> None:
-        if not self._travels:
-            self._line.send(event)
+    def _publish(self, event: Answer) -> None:
+        if not self._seeking:
+            self._channel.send(event)
 
     def _is_ready(self) -> bool:
         return self._phase == "main" and self._world.due_ns > self._world.now()
 
-    def _begun(self) -> Answer:
-        return {"text": f"time stands still at {self._now_s:.3f} s"}
+    def _ready_response(self) -> Answer:
+        return {"text": f"paused at {self._now_s:.3f} s"}
 
     @property
     def _phase(self) -> str:
@@ -181,189 +186,193 @@ class Player:
         return round(self._world.now() / NS, 6)
 
     @property
-    def _steering(self) -> Steering | None:
+    def _controller(self) -> Steering | None:
         conductor = self.simulation.conductor
         return None if conductor is None else conductor.steering
 
-    # What is said.
+    # Commands.
 
-    def _obey(self, words: Sequence[str]) -> Answer | Course:
+    def _execute(self, words: Sequence[str]) -> Answer | Course:
         if not words:
-            raise BadInput(f"What is to happen? There are: {', '.join(self._verbs)}.")
+            raise BadInput(parser.NO_COMMAND)
         verb, *rest = words
-        if verb in _LOOKS:
-            return _LOOKS[verb](self, rest)
-        if verb not in self._verbs and not verb.startswith("-"):
-            if self._steering is None:
-                raise BadInput(f"{verb!r} means nothing here: faults and more can be had once somebody leads.")
-            raise said.unknown(verb, self._verbs)
-        if self._over:
+        if verb in _UNLOGGED:
+            return _UNLOGGED[verb](self, rest)
+        if verb not in self._verbs and not verb.startswith("-") and not self._finished:
+            if self._controller is None:
+                raise BadInput(f"{verb!r} is not available before the first leader is elected.")
+            raise parser.unknown(verb, self._verbs, "command")
+        if self._finished:
             if verb == "stop":
                 return self._end()
-            raise BadInput("Time has come to its end here: go back, or stop.")
-        course = self._check(verb, rest)
-        moment = Moment(self._world.events, self._world.now(), tuple(words), acts=course is None)
-        self._moments = (*self._moments, moment)
-        return self._end() if verb == "stop" else course or self._act(words)
+            return {"error": "The run has ended: use back or stop.", "ended": True}
+        advance = self._check(verb, rest)
+        command = Moment(self._world.events, self._world.now(), tuple(words), acts=advance is None)
+        self._commands = (*self._commands, command)
+        return self._end() if verb == "stop" else advance or self._apply(words)
 
     def _check(self, verb: str, rest: Sequence[str]) -> Course | None:
-        """For how long time goes on, if this lets it. Raises BadInput."""
+        """Validates a command, and returns its advance if it only moves time. Raises BadInput."""
         if verb == "run":
-            return self._courses.run(rest)
+            return self._stepper.run(rest)
         if verb == "step":
             return self._step(rest)
         if verb == "ask":
-            self._guest.check(rest)
-        elif verb in _HANDS:
+            self._client.check(rest)
+        elif verb in _MESSAGE_COMMANDS:
             self._numbers(verb, rest)
         return None
 
     @property
     def _verbs(self) -> list[str]:
-        others = [] if self._steering is None else self._steering.verbs
-        return list(dict.fromkeys(["run", "step", *_LOOKS, "ask", *_HANDS, "stop", *others]))
+        others = [] if self._controller is None else self._controller.verbs
+        return list(dict.fromkeys(["run", "step", *_UNLOGGED, "ask", *_MESSAGE_COMMANDS, "stop", *others]))
 
-    def _act(self, words: Sequence[str]) -> Answer | Course:
-        """Of what changes the course of things: the same whenever it is done at the same moment."""
+    def _apply(self, words: Sequence[str]) -> Answer | Course:
+        """Applies a state-changing command. This must be deterministic, since seeks replay it."""
         verb, *rest = words
         if verb == "ask":
-            return {"text": self._guest.ask(rest, self._answered)}
-        if verb in _HANDS:
-            do, done = _HANDS[verb]
-            letters = [self.post.letter(number) for number in self._numbers(verb, rest)]
-            for letter in letters:
-                do(self.post, letter.number)
-            return {"text": "\n".join(f"{done}: {letter}" for letter in letters)}
+            return {"text": self._client.ask(rest, self._on_client_response)}
+        if verb in _MESSAGE_COMMANDS:
+            action, done = _MESSAGE_COMMANDS[verb]
+            messages = [self.post.letter(number) for number in self._numbers(verb, rest)]
+            for message in messages:
+                action(self.post, message.number)
+            return {"text": "\n".join(f"{done}: {message}" for message in messages)}
         if verb == "stop":
             return self._stop()
         if verb == "heal":
             self.post.let_go()
         return self._steer(words)
 
-    def _answered(self, text: str) -> None:
-        self._tell({"event": "answer", "at_s": self._now_s, "text": text})
+    def _on_client_response(self, text: str) -> None:
+        self._publish({"event": "answer", "at_s": self._now_s, "text": text})
 
     def _numbers(self, verb: str, rest: Sequence[str]) -> list[int]:
         if not rest or not all(word.isdigit() for word in rest):
-            raise BadInput(f"{verb} takes the number of a message, or several: `messages` lists them.")
+            raise BadInput(f"{verb} takes one or more message numbers: `messages` lists them.")
         return [self.post.letter(int(word)).number for word in dict.fromkeys(rest)]
 
     def _steer(self, words: Sequence[str]) -> Course:
-        steering, world = self._steering, self._world
+        steering, world = self._controller, self._world
         assert steering is not None
-        answer: Answer = {}
+        response: Answer = {}
         began = world.now()
 
         async def obey() -> None:
             try:
-                answer.update(await steering.obey(words))
+                response.update(await steering.obey(words))
             except RaftstormError as error:
-                answer["error"] = str(error)
+                response["error"] = str(error)
             except Exception as error:
-                answer["error"] = f"A mistake of raftstorm's own: {type(error).__name__}: {error}"
+                response["error"] = f"Internal error: {type(error).__name__}: {error}"
 
-        def come() -> Answer:
-            if "text" in answer and (passed := world.now() - began):
-                answer["text"] += later(passed)
-            return answer
+        def respond() -> Answer:
+            if "text" in response and (passed := world.now() - began):
+                response["text"] += later(passed)
+            return response
 
         task = world.spawn(obey(), name="by-hand")
-        return Course(lambda: task.done() and world.due_ns > world.now(), come, tried=True)
+        return Course(lambda: task.done() and world.due_ns > world.now(), respond, rewind_on_error=True)
 
     def _stop(self) -> Answer:
         self._ending = True
         self.post.let_go()
-        if self._steering is not None and self._phase == "main":
-            self._steering.finish()
-        return {"text": "no more operations; faults are healed, and what was recorded is judged"}
+        if self._controller is not None and self._phase == "main":
+            self._controller.finish()
+        return {"text": STOPPING} if self._controller is None else self._controller.stop_response()
 
     def _end(self) -> Course:
-        """As somebody wants it: time goes on to the end of the run."""
-        self._left = True
-        self._line.send({"text": "what was recorded is judged"} if self._over else self._stop())
+        """Handles `stop` by running the simulation to its end."""
+        self._detached = True
+        self._channel.send({"text": "checking the history"} if self._finished else self._stop())
         return Course(lambda: False, dict)
 
     # Time.
 
     def _step(self, rest: Sequence[str]) -> Course:
-        said.check_alone("step", rest)
-        return self._courses.until("message")
+        parser.check_alone("step", rest)
+        return self._stepper.until("message")
 
     def _back(self, rest: Sequence[str]) -> Answer:
         if not rest:
-            if not self._moments:
-                raise BadInput("You have said nothing yet that could be taken back: back 1s goes back in time.")
-            last = self._moments[-1]
-            self._return({"text": f"it is {last.at_ns / NS:.3f} s again, just before: {' '.join(last.do)}"})
-        seconds = said.duration(rest[0])
+            if not self._commands:
+                raise BadInput("There is no command to take back. To rewind by time, use back 1s.")
+            last = self._commands[-1]
+            self._undo_last_command({"text": f"rewound to {last.at_ns / NS:.3f} s, just before: {' '.join(last.do)}"})
+        seconds = parser.duration(rest[0])
         at_ns = self._world.now() - round(seconds * NS)
         if seconds <= 0 or at_ns < 0 or len(rest) > 1:
-            raise BadInput(f"back takes up to {self._now_s:g} s, or nothing: to just before the last command.")
-        moments = tuple(moment for moment in self._moments if moment.at_ns <= at_ns)
-        self._past.leave(Way(moments, NEVER, at_ns, {"text": f"it is {at_ns / NS:.3f} s again"}))
+            raise BadInput(f"back takes up to {self._now_s:g} s, or no argument to take back the last command.")
+        commands = tuple(command for command in self._commands if command.at_ns <= at_ns)
+        self._checkpoints.rewind(Way(commands, NEVER, at_ns, {"text": f"rewound to {at_ns / NS:.3f} s"}))
 
-    def _return(self, answer: Answer) -> NoReturn:
-        """To just before what was said last."""
-        *moments, last = self._moments
-        self._past.leave(Way(tuple(moments), last.event, last.at_ns, answer))
+    def _undo_last_command(self, response: Answer) -> NoReturn:
+        """Rewinds to just before the last command."""
+        *commands, last = self._commands
+        self._checkpoints.rewind(Way(tuple(commands), last.event, last.at_ns, response))
 
-    def _toward(self, way: Way) -> Course:
-        """From an earlier moment, by doing again what was done in between."""
-        self._again = deque(way.moments[len(self._moments) :])
-        self._travels = True
-        self._noted = None
+    def _seek(self, target: Way) -> Course:
+        """Replays from this checkpoint up to the target."""
+        self._to_replay = deque(target.commands[len(self._commands) :])
+        self._seeking = True
+        self._saved = None
         world = self._world
 
-        def over() -> bool:
-            return not self._again and (world.events >= way.event or world.due_ns > way.at_ns)
+        def done() -> bool:
+            return not self._to_replay and (world.events >= target.event or world.due_ns > target.at_ns)
 
-        return Course(over, lambda: way.answer, way.at_ns)
+        return Course(done, lambda: target.response, target.at_ns)
 
-    # What can be seen.
+    # Inspection.
 
     def _status(self, rest: Sequence[str] = ()) -> Answer:
-        said.check_alone("status", rest)
-        if self._steering is None:
-            return {"text": f"{self._now_s:.3f} s: {self._phase}", "status": None}
-        return status_answer({**self._steering.status(), "nodes": sights.standing(self.simulation.cluster)})
+        parser.check_alone("status", rest)
+        if self._controller is None:
+            return {"text": f"{self._now_s:.3f} s: {self._phase}", "status": None, "finished": self._finished}
+        return status_answer({**self._controller.status(), "nodes": sights.standing(self.simulation.cluster)})
 
     def _words(self, rest: Sequence[str] = ()) -> Answer:
-        said.check_alone("words", rest)
-        others = {} if self._steering is None else _at_once(self._steering.obey(["words"]))
+        parser.check_alone("words", rest)
+        others = {} if self._controller is None else _run_synchronously(self._controller.obey(["words"]))
         return {**others, "text": ", ".join(self._verbs), "verbs": self._verbs}
 
+    def _help(self, rest: Sequence[str]) -> Answer:
+        return {"text": help_text(rest, self._words().get("kinds", {}), simulated=True)}
+
     def _messages(self, rest: Sequence[str]) -> Answer:
-        said.check_alone("messages", rest)
+        parser.check_alone("messages", rest)
         return sights.messages(self.post)
 
     def _look(self, rest: Sequence[str]) -> Answer:
         return sights.nodes(self.simulation.cluster, self.post, rest)
 
     def _digest(self, rest: Sequence[str]) -> Answer:
-        said.check_alone("digest", rest)
+        parser.check_alone("digest", rest)
         return {"text": sights.digest(self.simulation, self.post)}
 
 
-def _at_once(asked: Coroutine[Any, Any, Answer]) -> Answer:
-    """Of what takes no time."""
+def _run_synchronously(coroutine: Coroutine[Any, Any, Answer]) -> Answer:
+    """Returns the result of a coroutine that never suspends."""
     try:
-        asked.send(None)
-    except StopIteration as answered:
-        answer: Answer = answered.value
-        return answer
-    raise AssertionError("it takes time")
+        coroutine.send(None)
+    except StopIteration as finished:
+        response: Answer = finished.value
+        return response
+    raise AssertionError("the coroutine suspended")
 
 
-_LOOKS: Final[dict[str, Callable[[Player, Sequence[str]], Answer]]] = {
+_UNLOGGED: Final[dict[str, Callable[[Player, Sequence[str]], Answer]]] = {
     "back": Player._back,
     "digest": Player._digest,
+    **dict.fromkeys(HELP_COMMANDS, Player._help),
     "look": Player._look,
     "messages": Player._messages,
     "status": Player._status,
     "words": Player._words,
 }
-"""What changes nothing, or ends this process."""
-_HANDS: Final[dict[str, tuple[Callable[[Post, int], None], str]]] = {
+"""Commands that are not logged, because they only inspect or rewind."""
+_MESSAGE_COMMANDS: Final[dict[str, tuple[Callable[[Post, int], None], str]]] = {
     "hold": (Post.hold, "held"),
     "drop": (Post.drop, "dropped"),
     "deliver": (Post.deliver, "delivered"),

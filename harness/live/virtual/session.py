@@ -1,4 +1,4 @@
-"""A session in virtual time, as seen from its door: what is said there goes to the simulation's own process."""
+"""Relays commands and events between the control socket and the simulator process of a live run."""
 
 from __future__ import annotations
 
@@ -29,67 +29,67 @@ from raftstorm.harness.script import write_script
 from raftstorm.results.store import RunFolder
 
 MOST_BYTES: Final = 64 * 1024 * 1024
-"""Of a line from there: a list of messages may be long."""
+"""The response to `messages` can be large."""
 
 
 class VirtualSession:
-    """In the place of a `Runner` (harness/execution/real_runner.py), where the nodes are simulated."""
+    """The simulated counterpart of the `Runner` for real nodes."""
 
-    def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, shown: Display, door: Door) -> None:
+    def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: Door) -> None:
         self._plan = plan
         self._folder = folder
         self._progress = progress
-        self._shown = shown
-        self._door = door
+        self._display = display
+        self._control = control
         self._writer: asyncio.StreamWriter | None = None
-        self._awaited: deque[asyncio.Future[dict[str, Any]]] = deque()
-        """Answers, in the order of what was asked."""
-        self._turn = asyncio.Lock()
+        self._pending: deque[asyncio.Future[dict[str, Any]]] = deque()
+        """Pending responses, in request order."""
+        self._lock = asyncio.Lock()
         self._stopping: asyncio.Task[Any] | None = None
         self._phase = ""
         self._ending = False
         self.stopped = False
         self.run: dict[str, Any] | None = None
-        """What run.json holds is there alone."""
+        """Always None, because the simulator process writes run.json."""
 
     @property
     def recording(self) -> bool:
         return self._writer is not None
 
     def stop(self) -> None:
-        """Ends the run in order."""
+        """Stops the run gracefully."""
         self.stopped = True
-        self._stopping = asyncio.ensure_future(self._obey(["stop"]))
+        self._stopping = asyncio.ensure_future(self._execute(["stop"]))
 
     async def record(self) -> None:
-        """Raises CannotRun where the simulation ends before its time."""
-        wanted = self._wanted()
+        """Runs the simulator process to its end. Raises CannotRun if it exits early."""
+        request = self._start_request()
         ours, theirs = socket.socketpair()
         with theirs:
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-m", "raftstorm.harness.live.virtual"), stdin=theirs.fileno(), start_new_session=True
             )
         reader, self._writer = await asyncio.open_unix_connection(sock=ours, limit=MOST_BYTES)
-        leaving = asyncio.ensure_future(self._end_deserted())
-        opening = asyncio.ensure_future(self._open(wanted))
+        idle = asyncio.ensure_future(self._stop_when_unattended())
+        opening = asyncio.ensure_future(self._open(request))
         try:
-            await self._hear(reader)
+            await self._receive(reader)
         finally:
-            leaving.cancel()
+            idle.cancel()
             opening.cancel()
-            self._door.steered_by(None)
-            self._writer.close()  # without it the simulation ends by itself
+            self._control.steered_by(None)
+            self._writer.close()  # makes the simulator process exit
             await process.wait()
 
-    def _wanted(self) -> Wanted:
-        """What of it can be told already is kept."""
+    def _start_request(self) -> Wanted:
+        """Builds the start request and stores the run's initial metadata."""
         command = shlex.join(["raftstorm", *sys.argv[1:]])
         experiment = self._plan.experiment
-        wanted = Wanted(experiment, str(self._folder.path.resolve()), command)
+        request = Wanted(experiment, str(self._folder.path.resolve()), command)
         if experiment.opens is not None:
             stored = RunFolder(Path(experiment.opens))
-            wanted = stored_run(stored, self._folder, command)
-            experiment = wanted.experiment
+            request = stored_run(stored, self._folder, command)
+            experiment = request.experiment
             if experiment.schedule is not None:
                 self._folder.save_schedule(stored.schedule())
         elif self._plan.script is not None:
@@ -107,65 +107,65 @@ class VirtualSession:
                 "phases": [],
             }
         )
-        return wanted
+        return request
 
-    async def _open(self, wanted: Wanted) -> None:
-        """The door hears what is said once time stands still."""
-        async with self._turn:
-            ready = await self._ask(wanted)
-        text = ready.get("text") or ready["error"]  # a copy answers for a simulation that died on its way
-        self._shown.say(text)
-        self._door.steered_by(self._obey)
-        self._door.tell({"event": "still", **ready, "text": text})
+    async def _open(self, request: Wanted) -> None:
+        """Starts the simulation, and accepts commands once it has paused."""
+        async with self._lock:
+            ready = await self._request(request)
+        text = ready.get("text") or ready["error"]  # a checkpoint reports a crash during the seek
+        self._display.say(text)
+        self._control.steered_by(self._execute)
+        self._control.tell({"event": "still", **ready, "text": text})
 
-    async def _hear(self, reader: asyncio.StreamReader) -> None:
-        """Until the run is kept."""
+    async def _receive(self, reader: asyncio.StreamReader) -> None:
+        """Dispatches the simulator's messages until it has stored the run."""
         while line := await reader.readline():
             message: dict[str, Any] = msgspec.json.decode(line)
             if "event" in message:
-                self._pass_on(message)
+                self._forward(message)
             elif "failed" in message:
                 raise CannotRun(message["failed"])
             elif "kept" in message:
                 return
-            elif self._awaited:
-                if not (awaited := self._awaited.popleft()).done():
-                    awaited.set_result(message)
-            elif self._ending:  # nobody can go on from where an earlier copy had to take over
+            elif self._pending:
+                if not (future := self._pending.popleft()).done():
+                    future.set_result(message)
+            elif self._ending:  # a crash after `stop` cannot be recovered
                 break
-            else:  # the same, and nobody has asked
-                self._door.tell({"event": "back", "at_s": message.get("at_s"), "text": message.get("error", "")})
-        raise CannotRun("The simulation ended by itself, and nothing of it is kept.")
+            else:  # a checkpoint took over after a crash
+                self._control.tell({"event": "back", "at_s": message.get("at_s"), "text": message.get("error", "")})
+        raise CannotRun("The simulator exited unexpectedly, and the run was not stored.")
 
-    def _pass_on(self, event: dict[str, Any]) -> None:
+    def _forward(self, event: dict[str, Any]) -> None:
         if event["event"] != "phase":
-            self._door.tell(event)
-        elif event["text"] != self._phase:  # it may have come back to the same one
+            self._control.tell(event)
+        elif event["text"] != self._phase:  # a rewind repeats the phase
             self._phase = event["text"]
             self._progress.begin(self._phase)
-            self._door.enter(self._phase)
+            self._control.enter(self._phase)
 
-    async def _ask(self, what: Any) -> dict[str, Any]:
+    async def _request(self, message: Any) -> dict[str, Any]:
         assert self._writer is not None
-        answer: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
-        self._awaited.append(answer)
-        self._writer.write(msgspec.json.encode(what) + b"\n")
-        return await answer
+        response: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
+        self._pending.append(response)
+        self._writer.write(msgspec.json.encode(message) + b"\n")
+        return await response
 
-    async def _obey(self, words: Sequence[str]) -> dict[str, Any]:
-        if list(words) == ["stop"] and not self._ending:  # it waits for nobody: time that goes on stands still at once
+    async def _execute(self, words: Sequence[str]) -> dict[str, Any]:
+        if list(words) == ["stop"] and not self._ending:  # skips the queue, to interrupt a long `run`
             self._ending = True
-            answer = await self._ask(["stop"])
-            self._door.steered_by(None)
-            return answer
-        async with self._turn:
+            response = await self._request(["stop"])
+            self._control.steered_by(None)
+            return response
+        async with self._lock:
             if self._ending:
-                return {"text": self._phase, "status": None, "error": "It is not done: the session ends."}
-            return await self._ask(list(words))
+                return {"text": self._phase, "status": None, "error": "The run is stopping."}
+            return await self._request(list(words))
 
-    async def _end_deserted(self) -> None:
-        patience_s = self._plan.experiment.unattended
-        await until_deserted(self._door, patience_s)
-        self._shown.say(f"nobody was at the door for {patience_s:g} s: stopping")
+    async def _stop_when_unattended(self) -> None:
+        timeout_s = self._plan.experiment.unattended
+        await until_deserted(self._control, timeout_s)
+        self._display.say(f"no control client for {timeout_s:g} s: stopping")
         with suppress(OSError):
-            await self._obey(["stop"])
+            await self._execute(["stop"])

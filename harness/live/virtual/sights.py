@@ -1,4 +1,4 @@
-"""What somebody can look at while time stands still, as answers: `text` for people, the rest for programs."""
+"""The `look`, `messages` and `digest` commands, which inspect a paused simulation."""
 
 from __future__ import annotations
 
@@ -19,37 +19,37 @@ NODE: Final = ("", "role", "term", "vote", "log", "committed", "applied", "votes
 NUMBERS: Final = ("entry", "term", "log", "committed", "applied")
 
 
-def nodes(cluster: SimulatedCluster, post: Post, names: Sequence[str]) -> dict[str, Any]:
-    """All nodes, or some; of one alone its log too. Raises BadInput."""
-    seen = [look(cluster, post, name) for name in [whom(cluster, word) for word in names] or cluster.names]
-    text = _table([_row(each) for each in seen], NODE)
-    if len(names) == 1 and seen[0]["role"] is not None:
-        entries = [[entry["index"], entry["term"], entry["text"]] for entry in seen[0]["log"]]
+def nodes(cluster: SimulatedCluster, network: Post, names: Sequence[str]) -> dict[str, Any]:
+    """Describes the named nodes, or all of them. A single node is shown with its log. Raises BadInput."""
+    state = [look(cluster, network, name) for name in [whom(cluster, word) for word in names] or cluster.names]
+    text = _table([_row(each) for each in state], NODE)
+    if len(names) == 1 and state[0]["role"] is not None:
+        entries = [[entry["index"], entry["term"], entry["text"]] for entry in state[0]["log"]]
         text += f"\n\n{_table(entries, ['entry', 'term', ''])}"
-    return {"text": text, "nodes": seen}
+    return {"text": text, "nodes": state}
 
 
 def _table(rows: Sequence[Sequence[Any]], headers: Sequence[str]) -> str:
-    """As narrow as can be, for small terminals."""
+    """Formats a compact table for small terminals."""
     sides = ["right" if name in NUMBERS else "left" for name in headers]
     table: str = tabulate([headers, *rows], tablefmt="plain", colalign=sides)
     return "\n".join(line.rstrip() for line in table.splitlines())
 
 
-def _row(seen: Mapping[str, Any]) -> list[Any]:
-    if seen["role"] is None:
-        return [seen["name"], "down", *[""] * (len(NODE) - 2)]
-    role = f"{seen['role']}, paused" if seen["paused"] else seen["role"]
-    numbers = [seen["last"], seen["commit"], seen["applied"]]
-    return [seen["name"], role, seen["term"], seen["vote"] or "-", *numbers, " ".join(seen["votes"])]
+def _row(state: Mapping[str, Any]) -> list[Any]:
+    if state["role"] is None:
+        return [state["name"], "down", *[""] * (len(NODE) - 2)]
+    role = f"{state['role']}, paused" if state["paused"] else state["role"]
+    numbers = [state["last"], state["commit"], state["applied"]]
+    return [state["name"], role, state["term"], state["vote"] or "-", *numbers, " ".join(state["votes"])]
 
 
 def standing(cluster: SimulatedCluster) -> list[dict[str, Any]]:
-    """The nodes as a status has them, but as they are: who asks them learns of it a little later."""
-    return [_as_seen(machine, cluster.world.now()) for machine in cluster.machines.values()]
+    """Returns the nodes' exact current state, without the delay of status polling."""
+    return [_node_status(machine, cluster.world.now()) for machine in cluster.machines.values()]
 
 
-def _as_seen(machine: Machine, now_ns: int) -> dict[str, Any]:
+def _node_status(machine: Machine, now_ns: int) -> dict[str, Any]:
     if machine.node is None or machine.paused:
         return {"name": machine.name, "role": None}
     raft = machine.node.raft
@@ -63,22 +63,22 @@ def _as_seen(machine: Machine, now_ns: int) -> dict[str, Any]:
     }
 
 
-def messages(post: Post) -> dict[str, Any]:
-    """Those that are on their way."""
-    letters = list(post.under_way.values())
+def messages(network: Post) -> dict[str, Any]:
+    """Lists the messages in flight."""
+    pending = list(network.under_way.values())
     return {
-        "text": "\n".join(map(str, letters)) or "nothing is on its way",
+        "text": "\n".join(map(str, pending)) or "no messages are in flight",
         "messages": [
             {"id": each.number, "from": each.sender, "to": each.to, "text": each.words, "held": each.held}
-            for each in letters
+            for each in pending
         ],
     }
 
 
-def digest(simulation: Simulation, post: Post) -> str:
-    """Of all that has happened: equal where the same has."""
-    told = blake2b(f"{simulation.cluster.world.now()}".encode(), digest_size=8)
+def digest(simulation: Simulation, network: Post) -> str:
+    """Hashes everything that has happened, so that two simulations can be compared."""
+    hasher = blake2b(f"{simulation.cluster.world.now()}".encode(), digest_size=8)
     for machine in simulation.cluster.machines.values():
-        told.update(b"".join(machine.traces) + "\n".join(machine.log).encode() + b"\0")
-    told.update(b"".join(simulation.recorder.lines) + b"\0" + post.encoded())
-    return told.hexdigest()
+        hasher.update(b"".join(machine.traces) + "\n".join(machine.log).encode() + b"\0")
+    hasher.update(b"".join(simulation.recorder.lines) + b"\0" + network.encoded())
+    return hasher.hexdigest()

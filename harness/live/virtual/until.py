@@ -1,9 +1,9 @@
-"""What time can go on until."""
+"""The conditions of `run until`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final
+from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.simulation.guest import Guest
@@ -12,27 +12,33 @@ from raftstorm.harness.simulation.post import Post
 from raftstorm.harness.simulation.simulate import Simulation
 
 Seen = Callable[[], str | None]
-"""Asked before each event: what has come about, in words, once it has."""
+"""Evaluated before each event. Returns a description once the condition holds."""
 
 
 class Sight:
-    """A simulation from outside. `answered`: the last operation of a client that was."""
+    """The view of the simulation that breakpoints use."""
 
-    def __init__(self, simulation: Simulation, post: Post, guest: Guest) -> None:
+    def __init__(self, simulation: Simulation, network: Post, client: Guest) -> None:
         self.cluster = simulation.cluster
         self.outcome = simulation.outcome
-        self.post = post
-        self.guest = guest
+        self.network = network
+        self.client = client
         self.answered: Event | None = None
+        self.election: Mapping[str, Any] = {}
+        """The latest `leader` event."""
         simulation.recorder.subscribe(self._observe)
+
+    def record_election(self, event: Mapping[str, Any]) -> None:
+        if event["event"] == "leader":
+            self.election = event
 
     def _observe(self, event: Event) -> None:
         if event.process != NEMESIS and event.type is EventType.OK:
             self.answered = event
 
     @property
-    def led(self) -> tuple[str, int] | None:
-        """Who leads the highest term that has a leader, and that term."""
+    def leader(self) -> tuple[str, int] | None:
+        """The leader with the highest term, and that term."""
         machine = self.cluster.leader
         return None if machine is None or machine.node is None else (machine.name, machine.node.raft.term)
 
@@ -43,69 +49,69 @@ class Sight:
         return max(((raft.commit, raft.term_at(raft.commit) or 0, raft.id) for raft in rafts), default=(0, 0, ""))
 
 
-def leader_changes(sight: Sight) -> Seen:
-    before = sight.led
+def leader_changes(observer: Sight) -> Seen:
+    before = observer.leader
 
-    def seen() -> str | None:
-        now = sight.led
+    def check() -> str | None:
+        now = observer.leader
         return None if now is None or now == before else f"{now[0]} leads term {now[1]}"
 
-    return seen
+    return check
 
 
-def answer(sight: Sight) -> Seen:
-    """Of one's own request, if one waits; else of any client's."""
-    if sight.guest.waiting:
-        waiting = sight.guest.waiting
-        return lambda: sight.guest.answered if sight.guest.waiting < waiting else None
-    before = sight.answered
+def answer(observer: Sight) -> Seen:
+    """Triggers on the response to the user's pending request, or else on any client's."""
+    if observer.client.waiting:
+        waiting = observer.client.waiting
+        return lambda: observer.client.answered if observer.client.waiting < waiting else None
+    before = observer.answered
 
-    def seen() -> str | None:
-        now = sight.answered
-        return None if now is None or now is before else f"{now.node} has answered {operation_words(now)}"
+    def check() -> str | None:
+        now = observer.answered
+        return None if now is None or now is before else f"{now.node} responded to {operation_words(now)}"
 
-    return seen
+    return check
 
 
 def operation_words(event: Event) -> str:
-    """'process 3: write r1 = 5'"""
+    """Describes an operation, for example "process 3: write r1 = 5"."""
     what = " ".join(filter(None, [event.f, event.key]))
     return f"process {event.process}: {what}" + ("" if event.value is None else f" = {event.value}")
 
 
-def commit(sight: Sight) -> Seen:
-    before, *_ = sight.committed
+def commit(observer: Sight) -> Seen:
+    before, *_ = observer.committed
 
-    def seen() -> str | None:
-        index, term, node = sight.committed
+    def check() -> str | None:
+        index, term, node = observer.committed
         if index <= before:
             return None
-        return f"{node} has committed entry {index}: {entry_words(sight.cluster, index, term)}"
+        return f"{node} has committed entry {index}: {entry_words(observer.cluster, index, term)}"
 
-    return seen
+    return check
 
 
-def message(sight: Sight) -> Seen:
-    """From node to node, or an answer to one's own request."""
-    before, answered = sight.post.arrived, sight.guest.answered
+def message(observer: Sight) -> Seen:
+    """Triggers when a message reaches a node, or a response reaches the user."""
+    before, answered = observer.network.arrived, observer.client.answered
 
-    def seen() -> str | None:
-        if sight.guest.answered is not answered:
-            return sight.guest.answered
-        now = sight.post.arrived
+    def check() -> str | None:
+        if observer.client.answered is not answered:
+            return observer.client.answered
+        now = observer.network.arrived
         return None if now is None or now is before else f"{now.sender} -> {now.to}: {now.words}"
 
-    return seen
+    return check
 
 
-def finding(sight: Sight) -> Seen:
-    before = len(sight.outcome.findings)
+def finding(observer: Sight) -> Seen:
+    before = len(observer.outcome.findings)
 
-    def seen() -> str | None:
-        new = sight.outcome.findings[before:]
+    def check() -> str | None:
+        new = observer.outcome.findings[before:]
         return new[0].text if new else None
 
-    return seen
+    return check
 
 
 CONDITIONS: Final[Mapping[str, Callable[[Sight], Seen]]] = {

@@ -1,4 +1,4 @@
-"""What clients feel, second by second: how much is answered, and how long it takes."""
+"""Per-second throughput and latency of a run's clients, for live displays."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ KEPT_S: Final = 60
 
 
 class Second(msgspec.Struct):
-    """Of one second: what completed, and how long what was answered took (ms)."""
+    """The operations completed in one second, and the latency of the successful ones."""
 
     at_s: int
     ok: int = 0
     failed: int = 0
-    """Certainly did not happen, or nobody knows."""
+    """Counts both failed and indeterminate operations."""
     p50_ms: float | None = None
     p99_ms: float | None = None
 
 
 class Effects:
-    """Observes a recorder (`observe`). `gap_s`: how long nobody has had an answer."""
+    """Accumulates statistics from the recorder's events."""
 
     def __init__(self) -> None:
-        self._began: dict[int | str, int] = {}
-        self._taken_ns: list[int] = []
+        self._invoked_ns: dict[int | str, int] = {}
+        self._latencies_ns: list[int] = []
         self._current = Second(0)
         self._past: deque[Second] = deque(maxlen=KEPT_S)
-        self.answered_ns: int | None = None
-        """When the last answer came."""
+        self.last_ok_ns: int | None = None
+        """The time of the last successful operation."""
         self.total = 0
         self.ok = 0
 
@@ -41,28 +41,28 @@ class Effects:
         if event.process == NEMESIS:
             return
         if event.type is EventType.INVOKE:
-            self._began[event.process] = event.time
+            self._invoked_ns[event.process] = event.time
             return
         self._move_to(event.time)
         self.total += 1
-        began = self._began.pop(event.process, event.time)
+        began = self._invoked_ns.pop(event.process, event.time)
         if event.type is EventType.OK:
             self.ok += 1
-            self.answered_ns = event.time
+            self.last_ok_ns = event.time
             self._current.ok += 1
-            self._taken_ns.append(event.time - began)
+            self._latencies_ns.append(event.time - began)
         else:
             self._current.failed += 1
 
     def seconds(self, now_ns: int) -> list[Second]:
-        """The last minute's whole seconds, the newest last."""
+        """Returns the complete seconds of the last minute, oldest first."""
         self._move_to(now_ns)
         return list(self._past)
 
     @property
     def waiting(self) -> int:
-        """How many operations wait for an answer."""
-        return len(self._began)
+        """The number of operations in flight."""
+        return len(self._invoked_ns)
 
     def _move_to(self, now_ns: int) -> None:
         second = now_ns // NS
@@ -74,9 +74,9 @@ class Effects:
         self._current = Second(second)
 
     def _close(self) -> None:
-        taken = sorted(self._taken_ns)
-        if taken:
-            self._current.p50_ms = round(taken[len(taken) // 2] / 1e6, 2)
-            self._current.p99_ms = round(taken[min(len(taken) - 1, len(taken) * 99 // 100)] / 1e6, 2)
-        self._taken_ns = []
+        latencies = sorted(self._latencies_ns)
+        if latencies:
+            self._current.p50_ms = round(latencies[len(latencies) // 2] / 1e6, 2)
+            self._current.p99_ms = round(latencies[min(len(latencies) - 1, len(latencies) * 99 // 100)] / 1e6, 2)
+        self._latencies_ns = []
         self._past.append(self._current)

@@ -1,7 +1,7 @@
-"""Steering: what somebody says while a run goes on is done, and answered with the evidence.
+"""Executes interactive commands during a run, and publishes what happens.
 
-It stands beside a drawn schedule and fills the same queue of the nemesis, so that evidence, healing, judging and the
-export as a schedule are those of any fault. It runs in the run's own world, real or virtual.
+Manual faults share the nemesis queue with scheduled ones, so they are verified, healed, checked and exported in the
+same way. The controller runs in the run's own world, real or virtual.
 """
 
 from __future__ import annotations
@@ -20,29 +20,31 @@ from raftstorm.harness.nemesis.commands import MOST_LOAD, Begin, Command, End, L
 from raftstorm.harness.nemesis.exact import roles
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.run.driver.monitor import Monitor
-from raftstorm.harness.run.steering import parser as said
+from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.client_stats import Effects
 from raftstorm.harness.run.steering.event_text import sentence
+from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.world import Future, World
 from raftstorm.results.report.faults import load_words
 
 LOOK_S: Final = 0.05
 CLOSELY_S: Final = 5.0
-"""So long after something was done the nodes are asked more often: people want to see an election."""
+"""For this long after a fault, nodes are polled faster and changes are attributed to the fault."""
 HEAL_S: Final = 30.0
 GAP_NS: Final = 200_000_000
-"""Clients that get no answer for so long feel it."""
+"""The shortest gap in responses that is reported as an outage."""
 MOST_TEXT: Final = 2000
-"""Characters of a note."""
 
-OVER: Final = "It is not done: the main phase has ended."
+OVER: Final = "The command was not executed: the main phase has ended."
+STOPPING: Final = "stopping: healing all faults, then checking the history"
+FEW_OPERATIONS: Final = 100
 
 Told = Callable[[dict[str, Any]], object]
 
 
 @dataclass
 class Force:
-    """A fault that is in force, or may be."""
+    """A fault that is, or may be, in effect."""
 
     fault: str
     kind: str
@@ -53,7 +55,7 @@ class Force:
 
 
 class Steering:
-    """`kinds`: what can be asked for here. `put`: into the queue of the nemesis. `give_up`: the nemesis's."""
+    """Controls one run. `put` enqueues a nemesis command, and `give_up` makes the nemesis lift all faults."""
 
     def __init__(
         self,
@@ -75,80 +77,84 @@ class Steering:
         self._put = put
         self._give_up = give_up
         self.finish = finish
-        """Ends the main phase in order, as whoever steers wants it."""
-        self._load = self._usual_load = load
-        self._effects = Effects()
+        """Ends the main phase gracefully."""
+        self._load = self._initial_load = load
+        self._stats = Effects()
         self._listeners: list[Told] = []
-        self._force: dict[str, Force] = {}
-        self._awaited: dict[tuple[str, str], Future[Event]] = {}
-        self._over = False
+        self._active: dict[str, Force] = {}
+        self._pending: dict[tuple[str, str], Future[Event]] = {}
+        self._closed = False
         self._count = 0
-        self._last: said.Asked | None = None
+        self._last: parser.Asked | None = None
         self._leader: tuple[str, int] | None = None
-        self._struck: tuple[int, str] | None = None
-        """When the last fault was begun or lifted, and what it was."""
+        self._last_change: tuple[int, str] | None = None
+        """The time and description of the latest start or end of a fault."""
+        self._leader_fault: tuple[int, str] | None = None
+        """The start of the latest fault that hit the current leader."""
+        self.polls_leader = True
+        """False if the simulator calls `observe_leader` itself, at the exact time of each election."""
         self.drawn = drawn
-        """Whether faults that were drawn come."""
+        """Whether randomly scheduled faults are enabled."""
 
-    # What is asked.
+    # Commands.
 
     async def obey(self, request: Sequence[str]) -> dict[str, Any]:
-        """The answer, with its `text` for people. Raises BadInput for what cannot be done."""
-        if self._over and list(request) != ["words"]:
+        """Executes a command and returns its response. Raises BadInput if it is invalid or fails."""
+        if self._closed and list(request) != ["words"]:
             raise BadInput(OVER)
         if not request:
-            raise BadInput(f"What is to happen? There are: {', '.join(self.verbs)}.")
+            raise BadInput(parser.NO_COMMAND)
         verb, *rest = request
         if verb in _VERBS:
-            answer: dict[str, Any] = await _VERBS[verb](self, rest)
-            return answer
-        if verb not in self._kinds and verb not in said.SHORT and not verb.startswith("-"):
+            response: dict[str, Any] = await _VERBS[verb](self, rest)
+            return response
+        if verb not in self._kinds and verb not in parser.SHORT and not verb.startswith("-"):
             if verb in plugins.names("fault"):
-                raise BadInput(f"Nothing here can do {verb} faults: there are {', '.join(self._kinds)}.")
-            raise said.unknown(verb, self.verbs)
-        return await self._strike(said.fault(request, self._kinds, self._nodes))
+                raise BadInput(f"This run does not support {verb} faults. Available: {', '.join(self._kinds)}.")
+            raise parser.unknown(verb, self.verbs, "command")
+        return await self._inject(parser.fault(request, self._kinds, self._nodes))
 
     @property
     def verbs(self) -> list[str]:
-        """Every first word that means something here."""
-        return [*self._kinds, *said.SHORT, *_VERBS]
+        """The commands available in this run."""
+        return [*self._kinds, *parser.SHORT, *_VERBS]
 
-    async def _strike(self, asked: said.Asked) -> dict[str, Any]:
+    async def _inject(self, request: parser.Asked) -> dict[str, Any]:
         self._count += 1
         fault = f"h{self._count}"
-        begin = Begin(fault, asked.kind, asked.variant, insist=True, once=True, exact=asked.exact)
+        begin = Begin(fault, request.kind, request.variant, insist=True, once=True, exact=request.exact)
         try:
             check_command(begin, self._kinds, self._nodes)
         except BadInput as error:
             raise BadInput(f"{str(error).rstrip('.')}.") from error
-        self._last = asked
+        self._last = request
         self._monitor.poll_faster(CLOSELY_S)
-        event = await self._come_of(fault, "begin", begin)
+        event = await self._submit(fault, "begin", begin)
         if event.type is EventType.FAIL:
-            self._put(End(fault))  # it may be that something is left of it
+            self._put(End(fault))  # it may have been partly applied
             raise BadInput(f"{sentence(event)}.")
-        if asked.seconds is not None:
-            if fault in self._force:  # else somebody has healed everything meanwhile
-                self._force[fault].until_ns = event.time + round(asked.seconds * NS)
-            self._world.spawn(self._end_after(fault, asked.seconds), name=f"end-{fault}")
-        lasts = "until it is undone" if asked.seconds is None else f"for {asked.seconds:g} s"
+        if request.seconds is not None:
+            if fault in self._active:  # unless a concurrent `heal` has lifted it
+                self._active[fault].until_ns = event.time + round(request.seconds * NS)
+            self._world.spawn(self._end_after(fault, request.seconds), name=f"end-{fault}")
+        lasts = "until undone" if request.seconds is None else f"for {request.seconds:g} s"
         text = f"{sentence(event)} ({fault}, {lasts})"
-        if event.type is not EventType.OK:  # in force perhaps, and not proven
+        if event.type is not EventType.OK:  # possibly active, but unverified
             raise BadInput(f"{text}.")
-        return self._answer(event, text)
+        return self._fault_response(event, text)
 
     async def _end_after(self, fault: str, seconds: float) -> None:
         await self._world.sleep(seconds)
         self._put(End(fault))
 
-    async def _come_of(self, fault: str, action: str, command: Command) -> Event:
-        """What is recorded of it."""
-        awaited = self._awaited.setdefault((fault, action), self._world.future())
+    async def _submit(self, fault: str, action: str, command: Command) -> Event:
+        """Enqueues a nemesis command and waits for its completion event."""
+        future = self._pending.setdefault((fault, action), self._world.future())
         self._put(command)
-        return await awaited
+        return await future
 
     @staticmethod
-    def _answer(event: Event, text: str) -> dict[str, Any]:
+    def _fault_response(event: Event, text: str) -> dict[str, Any]:
         return {
             "text": text,
             "fault": event.fault,
@@ -157,49 +163,49 @@ class Steering:
         }
 
     async def _undo(self, rest: Sequence[str]) -> dict[str, Any]:
-        force = self._meant(rest)
+        active = self._select_fault(rest)
         self._monitor.poll_faster(CLOSELY_S)
-        event = await self._come_of(force.fault, "end", End(force.fault))
+        event = await self._submit(active.fault, "end", End(active.fault))
         if event.type is not EventType.OK:
             raise BadInput(f"{sentence(event)}.")
-        return self._answer(event, f"{sentence(event)} ({force.fault})")
+        return self._fault_response(event, f"{sentence(event)} ({active.fault})")
 
-    def _meant(self, rest: Sequence[str]) -> Force:
-        if not self._force:
-            raise BadInput("No fault is in force.")
+    def _select_fault(self, rest: Sequence[str]) -> Force:
+        if not self._active:
+            raise BadInput("No fault is active.")
         if not rest:
-            mine = [force for force in self._force.values() if force.fault.startswith("h")]
-            return max(mine or self._force.values(), key=lambda force: force.since_ns)
+            manual = [active for active in self._active.values() if active.fault.startswith("h")]
+            return max(manual or self._active.values(), key=lambda active: active.since_ns)
         wanted = f"h{rest[0]}" if rest[0].isdigit() else rest[0]
-        if wanted not in self._force or len(rest) > 1:
-            raise BadInput(f"{' '.join(rest)!r} is no fault that is in force: there are {', '.join(self._force)}.")
-        return self._force[wanted]
+        if wanted not in self._active or len(rest) > 1:
+            raise BadInput(f"{' '.join(rest)!r} is not among the active faults: {', '.join(self._active)}.")
+        return self._active[wanted]
 
     async def _heal(self, rest: Sequence[str]) -> dict[str, Any]:
-        said.check_alone("heal", rest)
+        parser.check_alone("heal", rest)
         drawn, self.drawn = self.drawn, False
         self._monitor.poll_faster(CLOSELY_S)
         self._give_up()
         ends_ns = self._world.now() + round(HEAL_S * NS)
-        while self._force and self._world.now() < ends_ns:
+        while self._active and self._world.now() < ends_ns:
             await self._world.sleep(LOOK_S)
-        if self._force:
-            stuck = "; ".join(force.text for force in self._force.values())
-            raise BadInput(f"After {HEAL_S:g} s this is still in force: {stuck}.")
-        return {"text": "everything is lifted" + ("; drawn faults come again after: drawn on" if drawn else "")}
+        if self._active:
+            stuck = "; ".join(active.text for active in self._active.values())
+            raise BadInput(f"After {HEAL_S:g} s these faults are still active: {stuck}.")
+        return {"text": "all faults healed" + ("; random faults are off until `drawn on`" if drawn else "")}
 
     async def _again(self, rest: Sequence[str]) -> dict[str, Any]:
         if self._last is None:
-            raise BadInput("Nothing was asked for yet that could be done again.")
+            raise BadInput("There is no earlier fault to repeat.")
         seconds = self._last.seconds
         if rest:
-            others, seconds = said.lasting(["again", *rest])
-            said.check_alone("again", others[1:])
-        return await self._strike(self._last._replace(seconds=seconds))
+            others, seconds = parser.lasting(["again", *rest])
+            parser.check_alone("again", others[1:])
+        return await self._inject(self._last._replace(seconds=seconds))
 
     async def _set_load(self, rest: Sequence[str]) -> dict[str, Any]:
         if len(rest) != 1:
-            raise BadInput("load takes operations a second, 0 for a pause, or max.")
+            raise BadInput("load takes operations per second, 0 to pause, or max.")
         self._load = None if rest[0] == "max" else _rate(rest[0])
         self._put(Load(self._load))
         return {"text": load_words(self._load)}
@@ -207,50 +213,63 @@ class Steering:
     async def _note(self, rest: Sequence[str]) -> dict[str, Any]:
         text = " ".join(rest).strip()
         if not text or len(text) > MOST_TEXT:
-            raise BadInput(f"note takes what there is to say, in up to {MOST_TEXT} characters.")
+            raise BadInput(f"note takes a text of up to {MOST_TEXT} characters.")
         self._put(Note(text))
         return {"text": "noted"}
 
-    async def _draw(self, rest: Sequence[str]) -> dict[str, Any]:
+    async def _set_random_faults(self, rest: Sequence[str]) -> dict[str, Any]:
         if list(rest) not in (["on"], ["off"]):
             raise BadInput("drawn takes on or off.")
         self.drawn = rest[0] == "on"
-        return {"text": "drawn faults come" if self.drawn else "drawn faults stay away; what is in force stays"}
+        return {"text": "random faults are on" if self.drawn else "random faults are off; active ones remain"}
 
     async def _status(self, rest: Sequence[str]) -> dict[str, Any]:
-        said.check_alone("status", rest)
+        parser.check_alone("status", rest)
         return status_answer(self.status())
 
     async def _words(self, rest: Sequence[str]) -> dict[str, Any]:
-        said.check_alone("words", rest)
+        parser.check_alone("words", rest)
         return {
             "text": ", ".join(self.verbs),
             "verbs": self.verbs,
             "kinds": {name: list(kind.variants) for name, kind in self._kinds.items()},
             "nodes": [*self._nodes, *roles(self._nodes)],
-            "load": self._usual_load,
+            "load": self._initial_load,
         }
 
+    async def _help(self, rest: Sequence[str]) -> dict[str, Any]:
+        variants = {name: kind.variants for name, kind in self._kinds.items()}
+        return {"text": help_text(rest, variants, simulated=False)}
+
+    def stop_response(self) -> dict[str, Any]:
+        """Returns the response to `stop`, with a warning if the history is probably too short for a verdict."""
+        if self._stats.ok >= FEW_OPERATIONS:
+            return {"text": STOPPING}
+        warning = (
+            f"Too few workload operations ({self._stats.ok}) can make the verdict unknown. "
+            "Run longer, or raise the rate with `load 200`, before you stop."
+        )
+        return {"text": f"{STOPPING}\n{warning}", "warning": warning}
+
     async def _stop(self, rest: Sequence[str]) -> dict[str, Any]:
-        said.check_alone("stop", rest)
+        parser.check_alone("stop", rest)
         self.finish()
-        return {"text": "no more operations; faults are healed, and what was recorded is judged"}
+        return self.stop_response()
 
     def over(self) -> None:
-        """Nothing comes of what was asked for and is not done, nor of what is on its way here: the main phase has
-        ended."""
-        self._over = True
-        for awaited in self._awaited.values():
-            awaited.set_exception(BadInput(OVER))
-        self._awaited.clear()
+        """Fails pending commands and refuses new ones, because the main phase has ended."""
+        self._closed = True
+        for future in self._pending.values():
+            future.set_exception(BadInput(OVER))
+        self._pending.clear()
 
-    # What is seen.
+    # Status and events.
 
     def status(self) -> dict[str, Any]:
-        """Of this moment: nodes, faults, and what clients feel. Times are in seconds of the run."""
+        """Returns the current nodes, faults and client statistics. Times are seconds since the run started."""
         now = self._world.now()
         seen = self._monitor.view()
-        sightings = self._monitor.samples
+        samples = self._monitor.samples
         return {
             "at_s": _seconds(now),
             "nodes": [
@@ -262,116 +281,120 @@ class Steering:
                     "term": status.term,
                     "commit": status.commit,
                     "applied": status.applied,
-                    "offset_s": sightings[name].offset_s,
+                    "offset_s": samples[name].offset_s,
                 }
                 for name, status in seen.items()
             ],
             "faults": [
                 {
-                    "fault": force.fault,
-                    "kind": force.kind,
-                    "text": force.text,
-                    "targets": list(force.value.get("targets", ())),
-                    "links": list(force.value.get("cut", force.value.get("links", ()))),
-                    "since_s": _seconds(force.since_ns),
-                    "until_s": None if force.until_ns is None else _seconds(force.until_ns),
+                    "fault": active.fault,
+                    "kind": active.kind,
+                    "text": active.text,
+                    "targets": list(active.value.get("targets", ())),
+                    "links": list(active.value.get("cut", active.value.get("links", ()))),
+                    "since_s": _seconds(active.since_ns),
+                    "until_s": None if active.until_ns is None else _seconds(active.until_ns),
                 }
-                for force in self._force.values()
+                for active in self._active.values()
             ],
             "drawn": self.drawn,
             "load": self._load,
-            "ok": self._effects.ok,
-            "not_ok": self._effects.total - self._effects.ok,
-            "waiting": self._effects.waiting,
-            "seconds": msgspec.to_builtins(self._effects.seconds(now)),
+            "ok": self._stats.ok,
+            "not_ok": self._stats.total - self._stats.ok,
+            "waiting": self._stats.waiting,
+            "seconds": msgspec.to_builtins(self._stats.seconds(now)),
         }
 
-    def listen(self, told: Told) -> None:
-        """`told` gets every event from now on: dicts with `event`, `at_s` and `text`."""
-        self._listeners.append(told)
+    def listen(self, listener: Told) -> None:
+        """Subscribes to events, which are dicts with `event`, `at_s` and `text`."""
+        self._listeners.append(listener)
 
-    def _tell(self, event: str, text: str, **more: Any) -> None:
+    def _publish(self, event: str, text: str, **more: Any) -> None:
         message = {"event": event, "at_s": _seconds(self._world.now()), "text": text, **more}
-        for told in self._listeners:
-            told(message)
+        for listener in self._listeners:
+            listener(message)
 
     def observe(self, event: Event) -> None:
-        """Of the recorder: every event."""
-        self._effects.observe(event)
+        """Processes an event from the history recorder."""
+        self._stats.observe(event)
         if event.process == NEMESIS:
             self._observe_fault(event)
 
     def _observe_fault(self, event: Event) -> None:
         if event.f in (LOAD, NOTE):
-            self._tell(event.f, sentence(event))
+            self._publish(event.f, sentence(event))
             return
         action = event.value.get("action") if isinstance(event.value, Mapping) else None
         if event.fault is None or action not in ("begin", "end"):
             return
         if event.type is EventType.INVOKE:
-            self._struck = event.time, event.f
+            self._last_change = event.time, f"the {event.f}{' ended' if action == 'end' else ''}"
+            if action == "begin" and self._leader is not None and self._leader[0] in event.value.get("targets", ()):
+                self._leader_fault = self._last_change
             return
         fault = event.fault.partition(".")[0]
         text = sentence(event)
         if action == "end" and event.type is EventType.OK:
-            self._force.pop(fault, None)
+            self._active.pop(fault, None)
         elif action == "begin" and event.type is not EventType.FAIL:
-            self._force[fault] = Force(fault, event.f, text, event.time, event.value)
-        self._tell("fault", text, fault=fault, action=action, outcome=event.type.value)
-        awaited = self._awaited.pop((fault, action), None)
-        if awaited is not None:
-            awaited.set_result(event)
+            self._active[fault] = Force(fault, event.f, text, event.time, event.value)
+        self._publish("fault", text, fault=fault, action=action, outcome=event.type.value)
+        future = self._pending.pop((fault, action), None)
+        if future is not None:
+            future.set_result(event)
 
     async def watch(self) -> None:
-        """Tells of leaders that change, of clients that wait, and each second of everything, until it is cancelled."""
-        told_s, quiet_since = -1, None
+        """Publishes leader changes, outages and a status every second, until cancelled."""
+        published_s, quiet_since = -1, None
         while True:
-            self._look_at_leader()
-            quiet_since = self._look_at_clients(quiet_since)
-            if (now_s := self._world.now() // NS) != told_s:
-                told_s = now_s
+            self._check_leader()
+            quiet_since = self._check_clients(quiet_since)
+            if (now_s := self._world.now() // NS) != published_s:
+                published_s = now_s
                 status = self.status()
-                self._tell("status", status_words(status), status=status)
+                self._publish("status", status_words(status), status=status)
             await self._world.sleep(LOOK_S)
 
-    def _look_at_leader(self) -> None:
+    def _check_leader(self) -> None:
         leader = self._monitor.leader()
-        seen = None if leader is None else (leader.id, leader.term)
-        if leader is None or seen == self._leader:
-            return
-        self._leader = seen
-        after_ms = self._after_ms(self._world.now())
-        text = f"{leader.id} leads term {leader.term}{self._since(after_ms)}"
-        self._tell("leader", text, node=leader.id, term=leader.term, after_ms=after_ms)
+        if leader is not None and self.polls_leader:
+            self.observe_leader(leader.id, leader.term)
 
-    def _look_at_clients(self, quiet_since: int | None) -> int | None:
-        """`quiet_since`: since when clients have had no answer, if that was reported."""
-        answered, now = self._effects.answered_ns, self._world.now()
-        if answered is None:
+    def observe_leader(self, node: str, term: int) -> None:
+        """Publishes a new leader, timed from the start of the fault that hit its predecessor, if there was one."""
+        if (node, term) == self._leader:
+            return
+        after_ms, since = _elapsed(self._world.now(), self._leader_fault, self._last_change)
+        self._leader, self._leader_fault = (node, term), None
+        self._publish("leader", f"{node} leads term {term}{since}", node=node, term=term, after_ms=after_ms)
+
+    def _check_clients(self, quiet_since: int | None) -> int | None:
+        """Reports the start or end of an outage. Takes and returns the start of the current one."""
+        last_ok, now = self._stats.last_ok_ns, self._world.now()
+        if last_ok is None:
             return None
-        if quiet_since is not None and answered > quiet_since:
-            text = f"clients get answers again, after {(answered - quiet_since) / 1e6:.0f} ms without"
-            self._tell("answers", text, after_ms=self._after_ms(answered))
+        if quiet_since is not None and last_ok > quiet_since:
+            text = f"responses resume after a gap of {(last_ok - quiet_since) / 1e6:.0f} ms"
+            self._publish("answers", text, after_ms=_elapsed(last_ok, self._last_change)[0])
             return None
         expected = max(GAP_NS, round(10 * NS / self._load)) if self._load else GAP_NS
-        if quiet_since is None and self._load != 0 and self._effects.waiting and now - answered > expected:
-            after_ms = self._after_ms(now)
-            self._tell("quiet", f"clients get no answers{self._since(after_ms)}", after_ms=after_ms)
-            return answered
+        if quiet_since is None and self._load != 0 and self._stats.waiting and now - last_ok > expected:
+            after_ms, since = _elapsed(now, self._last_change)
+            self._publish("quiet", f"clients get no responses{since}", after_ms=after_ms)
+            return last_ok
         return quiet_since
 
-    def _after_ms(self, time_ns: int) -> int | None:
-        """How long after the last fault was begun or lifted; None: that cannot be the reason."""
-        if self._struck is None or not 0 <= time_ns - self._struck[0] <= CLOSELY_S * NS:
-            return None
-        return round((time_ns - self._struck[0]) / 1e6)
 
-    def _since(self, after_ms: int | None) -> str:
-        return "" if self._struck is None or after_ms is None else f", {after_ms} ms after the {self._struck[1]}"
+def _elapsed(now_ns: int, *causes: tuple[int, str] | None) -> tuple[int | None, str]:
+    """Returns the milliseconds since the first cause that is recent enough, and a phrase that states them."""
+    for time_ns, description in filter(None, causes):
+        if 0 <= now_ns - time_ns <= CLOSELY_S * NS:
+            after_ms = round((now_ns - time_ns) / 1e6)
+            return after_ms, f", {after_ms} ms after {description}"
+    return None, ""
 
 
 def status_answer(status: dict[str, Any]) -> dict[str, Any]:
-    """To who asks for it: events have their time beside the text."""
     return {"text": f"{status['at_s']:.1f} s: {status_words(status)}", "status": status}
 
 
@@ -382,8 +405,8 @@ def status_words(status: Mapping[str, Any]) -> str:
     leader = max(leaders, key=lambda node: node["term"], default=None)
     faults = "; ".join(f"{fault['fault']} {fault['text']}" for fault in status["faults"])
     return (
-        f"{'nobody leads' if leader is None else '{name} leads term {term}'.format_map(leader)}; "
-        f"last second {newest['ok']} ok, {newest['failed']} not{slowest}; {faults or 'no fault is in force'}"
+        f"{'no leader' if leader is None else '{name} leads term {term}'.format_map(leader)}; "
+        f"last second {newest['ok']} ok, {newest['failed']} failed{slowest}; {faults or 'no active faults'}"
     )
 
 
@@ -393,7 +416,7 @@ def _rate(text: str) -> float:
     except ValueError:
         rate = -1
     if not 0 <= rate <= MOST_LOAD:
-        raise BadInput(f"load takes operations a second, 0 for a pause, or max, not {text!r}.")
+        raise BadInput(f"load takes operations per second, 0 to pause, or max, not {text!r}.")
     return rate
 
 
@@ -407,8 +430,9 @@ _VERBS: Final = {
     "again": Steering._again,
     "load": Steering._set_load,
     "note": Steering._note,
-    "drawn": Steering._draw,
+    "drawn": Steering._set_random_faults,
     "status": Steering._status,
     "words": Steering._words,
+    **dict.fromkeys(HELP_COMMANDS, Steering._help),
     "stop": Steering._stop,
 }

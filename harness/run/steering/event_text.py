@@ -1,4 +1,4 @@
-"""What happened, in a sentence: for whoever steers a run and sees its events."""
+"""One-line descriptions of nemesis events, for live output."""
 
 from __future__ import annotations
 
@@ -11,60 +11,60 @@ from raftstorm.results.text import printable
 
 
 def sentence(event: Event) -> str:
-    """Of an event of the nemesis that says what came of something."""
+    """Describes the outcome of a fault, a load change or a note."""
     value = event.value if isinstance(event.value, Mapping) else {}
     if event.f == NOTE:
         return f"note: {printable(str(value.get('text', '')))}"
     if event.f == LOAD:
         return load_words(value.get("per_second"))
-    what = _begun(event, value) if value.get("action") == "begin" else _ended(event, value)
+    what = _describe_start(event, value) if value.get("action") == "begin" else _describe_end(event, value)
     if event.type is EventType.OK:
         return what
-    return printable(_trouble(event, value))
+    return printable(_describe_failure(event, value))
 
 
-def _trouble(event: Event, value: Mapping[str, Any]) -> str:
+def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
     name = " ".join(filter(None, [event.f, str(value.get("variant", "")).replace("exact", ""), nodes(value)]))
     kind, _, why = (event.error or "").partition(": ")
-    said: Final = {
-        "no-target": f"{name} found nobody to hit: {why}",
-        "no-effect": f"{name} took no effect: {why}",
-        "not-lifted": f"{name} is still in force: {why}",
-        "not-healed": f"not everything is healed: {why}",
-        "control": f"{name}: nobody knows whether it took effect: {why}",
+    messages: Final = {
+        "no-target": f"{name} has no target: {why}",
+        "no-effect": f"{name} had no effect: {why}",
+        "not-lifted": f"{name} is still active: {why}",
+        "not-healed": f"healing is incomplete: {why}",
+        "control": f"{name} could not be verified: {why}",
     }
-    return said.get(kind, f"{name}: {event.error}")
+    return messages.get(kind, f"{name}: {event.error}")
 
 
 def nodes(value: Mapping[str, Any]) -> str:
-    """Whom a fault hit: "n1 n3"."""
+    """Lists a fault's targets, such as "n1 n3"."""
     return " ".join(map(str, value.get("targets", ())))
 
 
-def _begun(event: Event, value: Mapping[str, Any]) -> str:
-    words = _BEGUN.get(event.f, _other)
-    return printable(words(event.f, value, event.evidence if isinstance(event.evidence, Mapping) else {}))
+def _describe_start(event: Event, value: Mapping[str, Any]) -> str:
+    describe = _START_TEXT.get(event.f, _other)
+    return printable(describe(event.f, value, event.evidence if isinstance(event.evidence, Mapping) else {}))
 
 
-def _ended(event: Event, value: Mapping[str, Any]) -> str:
+def _describe_end(event: Event, value: Mapping[str, Any]) -> str:
     if event.f == "heal":
-        return "everything is healed"
-    name = _ENDED.get(event.f)
-    whom = nodes(value)
-    return printable(f"{whom} {name}" if name else f"{event.f} on {whom} is over")
+        return "all faults healed"
+    name = _END_TEXT.get(event.f)
+    targets = nodes(value)
+    return printable(f"{targets} {name}" if name else f"{event.f} on {targets} ended")
 
 
 def _killed(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
     pids = [str(seen["pid"]) for seen in evidence.values() if isinstance(seen, Mapping) and "pid" in seen]
-    gone = f", pid {', '.join(pids)} {'is' if len(pids) == 1 else 'are'} gone" if pids else ""
-    return f"{nodes(value)} killed{gone}"
+    process = f", pid {pids[0]}" if len(pids) == 1 else ""
+    return f"{nodes(value)} killed{process}"
 
 
 def _cut(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
     cut: Sequence[str] = value.get("cut", ())
     groups = [" ".join(group) for group in value.get("groups", ())]
     if len(groups) > 1 and value.get("variant") != "one-way":
-        return f"{' and '.join(groups) if len(cut) == 2 else ' | '.join(groups)} no longer hear each other"
+        return f"{' and '.join(groups) if len(cut) == 2 else ' | '.join(groups)} partitioned"
     return f"cut: {', '.join(cut)}"
 
 
@@ -74,7 +74,7 @@ def _clock(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> 
         return f"{whose} {'runs fast' if value['step_s'] > 0 else 'runs slow'}"
     offset_s = value.get("offset_s", 0.0)
     turned = f"{abs(offset_s):g} s {'ahead' if offset_s > 0 else 'behind'}"
-    return f"{whose}: {turned}" + (", there and back again" if "period_s" in value else "")
+    return f"{whose}: {turned}" + (", strobing" if "period_s" in value else "")
 
 
 def _packets(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
@@ -93,7 +93,7 @@ def _other(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> 
     return f"{kind}{'' if variant in (None, 'exact') else f' {variant}'} on {nodes(value)}"
 
 
-_BEGUN: Final[Mapping[str, Callable[[str, Mapping[str, Any], Mapping[str, Any]], str]]] = {
+_START_TEXT: Final[Mapping[str, Callable[[str, Mapping[str, Any], Mapping[str, Any]], str]]] = {
     "kill": _killed,
     "pause": lambda kind, value, evidence: f"{nodes(value)} paused",
     "partition": _cut,
@@ -101,10 +101,10 @@ _BEGUN: Final[Mapping[str, Callable[[str, Mapping[str, Any], Mapping[str, Any]],
     "packets": _packets,
     "power": lambda kind, value, evidence: f"{nodes(value)} lost power",
 }
-_ENDED: Final = {
-    "kill": "started again",
-    "pause": "runs again",
-    "power": "has power again",
-    "partition": "hear each other again",
-    "clock": "tells the true time again",
+_END_TEXT: Final = {
+    "kill": "restarted",
+    "pause": "resumed",
+    "power": "powered on",
+    "partition": "reconnected",
+    "clock": "clock restored",
 }

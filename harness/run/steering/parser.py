@@ -1,13 +1,7 @@
-"""What may be said of faults by hand, made into commands for the nemesis.
+"""Parses interactive fault commands.
 
-The words are those of `--nemesis` and of schedules: a kind of fault, then one of its variants, or whom and how to hit
-in the names that a schedule has (`nodes=n1,n2 offset_s=-30`). For what hands do most there is a shorter way:
-
-    kill n3                       nodes, or leader, follower-1, ..., without a name before them
-    clock n4 -30s                 how far off, with a sign
-    partition n1 n2 / n3 n4 n5    groups; one group alone is cut off from the others
-    cut n1 n2; cut leader         what two nodes send each other; a node from all others
-    delay n1 n2 100ms             each message between them takes so much longer
+A command is a fault kind followed by a variant, or by the parameters used in schedules (`nodes=n1,n2 offset_s=-30`).
+Common cases have shorter forms, which help_text.py lists.
 """
 
 from __future__ import annotations
@@ -21,19 +15,17 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import roles
 from raftstorm.harness.nemesis.fault import FaultKind
 
+NO_COMMAND: Final = "No command was given: `help` lists the commands."
 FOR: Final = "--for"
 HOLD: Final = "--hold"
 USUAL_S: Final = 30.0
-"""How long a fault lasts if nobody says."""
 MOST_S: Final = 86_400.0
-"""Longer than anybody stays: what is endless has a word of its own."""
 _DURATION: Final = re.compile(r"([+-]?\d+(?:\.\d+)?)(ms|s|m|h)?")
 _UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 class Asked(NamedTuple):
-    """A fault that somebody asks for: a variant, or exact details, as of `nemesis.commands.Begin`. `seconds`: how long;
-    None: until it is undone."""
+    """A requested fault, given by variant or exact parameters. With `seconds` None, it lasts until undone."""
 
     kind: str
     variant: str | None
@@ -42,15 +34,14 @@ class Asked(NamedTuple):
 
 
 def duration(text: str) -> float:
-    """Seconds: "5s", "100ms", "-2m", "1.5". Raises BadInput."""
+    """Converts "5s", "100ms", "-2m" or "1.5" to seconds. Raises BadInput."""
     match = _DURATION.fullmatch(text)
     if match is None:
-        raise BadInput(f"{text!r} is no time: write 5s, 100ms or 2m.")
+        raise BadInput(f"{text!r} is not a duration such as 5s, 100ms or 2m.")
     return float(match[1]) * _UNITS[match[2] or "s"]
 
 
 def fault(words: Sequence[str], kinds: Mapping[str, FaultKind], nodes: Sequence[str]) -> Asked:
-    """Raises BadInput."""
     rest, seconds = lasting(words)
     name, *details = rest
     if name in SHORT:
@@ -62,48 +53,48 @@ def fault(words: Sequence[str], kinds: Mapping[str, FaultKind], nodes: Sequence[
     if len(details) == 1 and details[0] in variants:
         return Asked(name, details[0], None, seconds)
     if not details:
-        raise BadInput(f"{name} takes a variant ({_some(variants)}), or whom to hit: {', '.join(nodes)}.")
+        raise BadInput(f"{name} takes a variant ({_abbreviate(variants)}) or target nodes: {', '.join(nodes)}.")
     return Asked(name, None, _exact(name, details, variants, nodes), seconds)
 
 
 def check_alone(verb: str, rest: Sequence[str]) -> None:
-    """Raises BadInput for words behind a verb that takes none."""
+    """Raises BadInput if a command that takes no arguments has any."""
     if rest:
-        raise BadInput(f"{verb} takes no {rest[0]!r}.")
+        raise BadInput(f"{verb} does not take the argument {rest[0]!r}.")
 
 
 def lasting(words: Sequence[str]) -> tuple[list[str], float | None]:
-    """The words without those that say how long. Raises BadInput."""
+    """Separates `--for` and `--hold` from the other words. Raises BadInput."""
     rest = [word for word in words if word != HOLD]
     seconds = None if HOLD in words else USUAL_S
     if FOR in rest:
         at = rest.index(FOR)
         if seconds is None:
-            raise BadInput(f"{FOR} says how long, and {HOLD} until it is undone: give one of them.")
+            raise BadInput(f"{FOR} and {HOLD} cannot be combined.")
         if at + 1 == len(rest):
-            raise BadInput(f"{FOR} takes a time: {FOR} 5s.")
+            raise BadInput(f"{FOR} takes a duration: {FOR} 5s.")
         seconds = duration(rest[at + 1])
         del rest[at : at + 2]
         if not 0 < seconds <= MOST_S:
-            raise BadInput(f"{FOR} takes more than no time, and up to {MOST_S:g} s; {HOLD} is until it is undone.")
+            raise BadInput(f"{FOR} must be positive and at most {MOST_S:g} s; use {HOLD} for no limit.")
     if (option := next((word for word in rest if word.startswith("--")), None)) is not None:
         raise unknown(option, [FOR, HOLD])
     if not rest:
-        raise BadInput("What is to happen? For example: kill leader --for 5s.")
+        raise BadInput(NO_COMMAND)
     return rest, seconds
 
 
 def _check_kind(kind: str, kinds: Mapping[str, FaultKind]) -> None:
     if kind not in kinds:
-        raise BadInput(f"Nothing here can do {kind} faults: there are {', '.join(kinds)}.")
+        raise BadInput(f"This run does not support {kind} faults. Available: {', '.join(kinds)}.")
 
 
-def _some(names: Sequence[str] | Mapping[str, Any], most: int = 8) -> str:
+def _abbreviate(names: Sequence[str] | Mapping[str, Any], limit: int = 8) -> str:
     listed = list(names)
-    return ", ".join(listed[:most]) + (f", and {len(listed) - most} more" if len(listed) > most else "")
+    return ", ".join(listed[:limit]) + (f", and {len(listed) - limit} more" if len(listed) > limit else "")
 
 
-# Exact details.
+# Exact parameters.
 
 
 def _exact(kind: str, words: Sequence[str], variants: Mapping[str, Any], nodes: Sequence[str]) -> dict[str, Any]:
@@ -125,15 +116,15 @@ def _exact(kind: str, words: Sequence[str], variants: Mapping[str, Any], nodes: 
     return details
 
 
-def unknown(word: str, known: Sequence[str]) -> BadInput:
-    """What is said of a word that means nothing."""
+def unknown(word: str, known: Sequence[str], what: str = "argument") -> BadInput:
+    """Builds the error for an unknown word, suggesting the closest known one."""
     nearest = get_close_matches(word, known, n=1, cutoff=0.5)
-    hint = f"did you mean {nearest[0]!r}?" if nearest else f"there are: {_some(known, 12)}."
-    return BadInput(f"{word!r} means nothing here: {hint}")
+    hint = f"did you mean {nearest[0]!r}?" if nearest else f"expected one of {_abbreviate(known, 12)}."
+    return BadInput(f"Unknown {what} {word!r}: {hint}")
 
 
 def _value(name: str, text: str) -> Any:
-    """As a schedule has it: "n1,n2" is a list where one is wanted, "n1>n2,n2>n1" are links, "n1,n2/n3" groups."""
+    """Parses a parameter: "n1,n2" is a node list, "n1>n2,n2>n1" are links, and "n1,n2/n3" are groups."""
     if name == "links":
         return [link.split(">") for link in text.split(",")]
     if name == "groups":
@@ -172,7 +163,7 @@ def _node(word: str, nodes: Sequence[str]) -> str:
     return word
 
 
-# Short ways.
+# Shorthands.
 
 
 def _cut(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any]]:
@@ -182,17 +173,23 @@ def _cut(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any
     return "partition", {"links": _both_ways("cut", named)}
 
 
+def _isolate(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any]]:
+    if not words:
+        raise BadInput("isolate takes one or more nodes: isolate leader.")
+    return "partition", {"groups": [[_node(word, nodes) for word in words]]}
+
+
 def _delay(words: Sequence[str], nodes: Sequence[str]) -> tuple[str, dict[str, Any]]:
     if len(words) not in (2, 3):
-        raise BadInput("delay takes one node or two, and a time: delay n1 n2 100ms.")
+        raise BadInput("delay takes one node or two, and a duration: delay n1 n2 100ms.")
     *named, time = words
     pair = [_node(word, nodes) for word in named]
-    links = _both_ways("delay", pair) if len(pair) == 2 else _with_everybody(pair[0], nodes)
+    links = _both_ways("delay", pair) if len(pair) == 2 else _all_links(pair[0], nodes)
     return "packets", {"links": links, "delay_s": duration(time)}
 
 
-def _with_everybody(node: str, nodes: Sequence[str]) -> list[list[str]]:
-    """The links of a node, or of who has a role."""
+def _all_links(node: str, nodes: Sequence[str]) -> list[list[str]]:
+    """Returns all links to and from a node or role."""
     others = [other for other in (nodes if node in nodes else roles(nodes)) if other != node]
     return [link for other in others for link in _both_ways("delay", [node, other])]
 
@@ -205,6 +202,7 @@ def _both_ways(verb: str, pair: Sequence[str]) -> list[list[str]]:
 
 SHORT: Final[Mapping[str, Callable[[Sequence[str], Sequence[str]], tuple[str, dict[str, Any]]]]] = {
     "cut": _cut,
+    "isolate": _isolate,
     "delay": _delay,
 }
-"""Verbs that are no kind of fault themselves."""
+"""Commands that expand to another fault kind."""

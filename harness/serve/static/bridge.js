@@ -1,18 +1,18 @@
-// In the report, before its own scripts: tells the page around it what it shows, and shows what that asks for.
+// Injected into the report: sends its current view to the parent page, and shows the view that the parent requests.
 "use strict";
 (() => {
   if (parent === self) {
-    // Opened by itself, as from a link that was copied in the frame: comments are one step up.
+    // The report was opened outside its frame. Go to the run page, which has the comments.
     if (!location.search) location.replace("./" + location.hash);
     return;
   }
-  const tell = () => parent.postMessage({ shows: location.hash }, "*");
+  const notify = () => parent.postMessage({ shows: location.hash }, "*");
   for (const name of ["pushState", "replaceState"]) {
     const change = history[name].bind(history);
-    history[name] = (...what) => { change(...what); tell(); };
+    history[name] = (...what) => { change(...what); notify(); };
   }
-  addEventListener("hashchange", tell);
-  addEventListener("load", tell);
+  addEventListener("hashchange", notify);
+  addEventListener("load", notify);
   addEventListener("message", (event) => {
     if (event.source === parent && typeof event.data?.show === "string") location.replace("#" + event.data.show);
   });

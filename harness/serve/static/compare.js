@@ -1,19 +1,19 @@
-// Two runs over one time axis. The second one is moved so that a fault that both had begins at the same place.
+// Draws two runs on one time axis. The second is shifted so that a fault they share starts at the same position.
 "use strict";
 (async () => {
   const byId = (id) => document.getElementById(id), { duration, seconds } = Raftstorm;
   const buttons = [...document.querySelectorAll("[data-began]")], TONES = ["write", "kind-0"];
 
-  const ask = () => fetch(`compare/courses${location.search}`);
-  const answer = await ask().catch(ask).catch(() => null);
-  if (!answer?.ok) return;
-  const runs = await answer.json();
+  const request = () => fetch(`compare/courses${location.search}`);
+  const response = await request().catch(request).catch(() => null);
+  if (!response?.ok) return;
+  const runs = await response.json();
   if (runs.some((run) => !run.end)) return;  // nothing was recorded
   byId("over-time").hidden = false;
   const axis = TimeAxis(0, Math.max(...runs.map((run) => run.end)));
   const timeline = Timeline(byId("timeline"), axis, [], { label: "Both runs over time. Arrow keys move, plus and minus zoom, Home shows all." });
 
-  // Latencies by their logarithm.
+  // Latencies use a logarithmic scale.
   const ms = (value) => duration(10 ** value * 1000), logs = (values) => values.map((value) => value && Math.log10(value));
 
   function tracks(late) {
@@ -64,7 +64,7 @@
       byId("over-time").scrollIntoView({ block: "center" });
     });
   }
-  const fromBegin = () => { align(0, "Both from their beginning."); axis.all(); };
+  const fromBegin = () => { align(0, "Aligned at the start."); axis.all(); };
   byId("from-begin").addEventListener("click", fromBegin);
   if (buttons.length) alignAt(buttons[0]); else fromBegin();
   axis.all();

@@ -1,15 +1,15 @@
-// A run that is going on: shows what its door tells, and goes to the report when the run is judged.
+// Shows the events of a run in progress, and links to its report when it ends.
 "use strict";
 (() => {
   const byId = (id) => document.getElementById(id);
-  const MOST_LINES = 300;
-  let phase = "", source = null, over = false, course = null;
+  const MAX_LINES = 300;
+  let phase = "", source = null, over = false, timeline = null;
 
   function element(name, text, kind) {
-    const made = document.createElement(name);
-    made.textContent = text ?? "";
-    if (kind) made.className = kind;
-    return made;
+    const created = document.createElement(name);
+    created.textContent = text ?? "";
+    if (kind) created.className = kind;
+    return created;
   }
 
   const seconds = (value) => (value == null ? "" : `${value.toFixed(1)} s`);
@@ -20,57 +20,57 @@
     const last = now.seconds.at(-1), leader = now.nodes.find((node) => node.role === "leader");
     byId("now").textContent = [
       `${phase}, ${seconds(now.at_s)}`,
-      last ? `${last.ok + last.failed} operations a second` : "",
-      `${now.ok.toLocaleString("en")} ok, ${now.not_ok.toLocaleString("en")} not, ${now.waiting} waiting`,
-      leader ? `${leader.name} leads term ${leader.term}` : "nobody leads",
+      last ? `${last.ok + last.failed} ops/s` : "",
+      `${now.ok.toLocaleString("en")} ok, ${now.not_ok.toLocaleString("en")} failed, ${now.waiting} waiting`,
+      leader ? `${leader.name} leads term ${leader.term}` : "no leader",
     ].filter(Boolean).join(" · ");
     byId("nodes").replaceChildren(...now.nodes.map(node));
     const faults = now.faults.map((fault) => element("li", `${fault.text}${fault.until_s == null ? "" : `, until ${seconds(fault.until_s)}`}`));
     byId("faults").replaceChildren(...(faults.length ? faults : [element("li", "none", "soft")]));
-    course ??= Course(byId("timeline"));  // the page has a width now
-    course.goOn(now);
+    timeline ??= LiveTimeline(byId("timeline"));  // the page has a width now
+    timeline.update(now);
   }
 
-  function node(told) {
-    const row = element("tr"), away = told.offset_s ? `${told.offset_s > 0 ? "+" : ""}${told.offset_s.toFixed(3)} s` : "";
+  function node(state) {
+    const row = element("tr"), away = state.offset_s ? `${state.offset_s > 0 ? "+" : ""}${state.offset_s.toFixed(3)} s` : "";
     row.append(
-      element("td", told.name), element("td", told.role ?? "no answer", told.role ?? "down"),
-      ...[told.term, told.commit, told.applied, away].map((value) => element("td", value)),
+      element("td", state.name), element("td", state.role ?? "no response", state.role ?? "down"),
+      ...[state.term, state.commit, state.applied, away].map((value) => element("td", value)),
     );
     return row;
   }
 
-  function story(event) {
+  function logEvent(event) {
     const line = element("li", "", event.event);
     line.append(element("time", seconds(event.at_s)), element("bdi", event.text));
-    byId("story").prepend(line);
-    while (byId("story").children.length > MOST_LINES) byId("story").lastChild.remove();
+    byId("events").prepend(line);
+    while (byId("events").children.length > MAX_LINES) byId("events").lastChild.remove();
   }
 
-  function heard(event) {
+  function handleEvent(event) {
     if (event.event === "status") return status(event.status);
     if (event.event === "phase") { phase = event.text; byId("now").textContent = phase; }
     if (event.event === "gone") return end(event.text);
-    if (event.text) story(event);
-    if (event.event === "end") end("The run is judged.");
+    if (event.text) logEvent(event);
+    if (event.event === "end") end("The run has been checked.");
   }
 
   function end(why) {
     over = true;
     source.close();
     byId("now").textContent = why;
-    const link = element("a", "Its report");
+    const link = element("a", "Open the report");
     link.href = "./";
     byId("after").replaceChildren(link);
   }
 
-  // Whoever looks elsewhere does not watch: a session that nobody watches ends by itself.
+  // Disconnects while the tab is hidden, so that a forgotten tab does not keep a live run going.
   function watch() {
     source?.close();
     if (over || document.hidden) return;
     source = new EventSource("events");
-    source.onopen = () => byId("story").replaceChildren();  // it is told from its beginning, also after an interruption
-    source.onmessage = (message) => heard(JSON.parse(message.data));
+    source.onopen = () => byId("events").replaceChildren();  // every connection replays past events
+    source.onmessage = (message) => handleEvent(JSON.parse(message.data));
   }
 
   document.addEventListener("visibilitychange", watch);

@@ -1,9 +1,9 @@
-// A run's page: what the report in the frame shows stands in the address here, and can be commented on.
+// A run's page: keeps the URL in sync with the embedded report, and posts and refreshes comments.
 "use strict";
 (() => {
   const frame = document.getElementById("report"), panel = document.getElementById("comments");
-  const talk = document.getElementById("talk"), form = panel.querySelector("form");
-  const AGAIN_MS = 10000;
+  const toggle = document.getElementById("toggle"), form = panel.querySelector("form");
+  const REFRESH_MS = 10000;
 
   // The frame.
 
@@ -17,7 +17,7 @@
     pin();
   });
 
-  // A comment is about what the report shows, unless somebody writes something else.
+  // Pins a new comment to the report's current view, unless the user has edited the field.
   function pin() {
     const shown = new URLSearchParams(location.hash.slice(1));
     for (const name of ["t", "op"]) {
@@ -31,44 +31,44 @@
 
   function show(open) {
     panel.hidden = !open;
-    talk.setAttribute("aria-expanded", open);
+    toggle.setAttribute("aria-expanded", open);
   }
 
   function count() {
-    const number = document.getElementById("said").dataset.number;
+    const number = document.getElementById("thread").dataset.number;
     document.getElementById("number").textContent = number === "0" ? "" : number;
     return Number(number);
   }
 
   function put(html) {
     const page = new DOMParser().parseFromString(html, "text/html");
-    const said = page.getElementById("said"), before = document.getElementById("said");
-    if (said && said.innerHTML !== before.innerHTML) before.replaceWith(said);
+    const thread = page.getElementById("thread"), before = document.getElementById("thread");
+    if (thread && thread.innerHTML !== before.innerHTML) before.replaceWith(thread);
     count();
   }
 
-  async function say(event) {
+  async function submit(event) {
     event.preventDefault();
-    const trouble = form.querySelector(".error");
+    const problem = form.querySelector(".error");
     const fields = new URLSearchParams(new FormData(form));
     fields.set("part", "");
-    trouble.textContent = "";
+    problem.textContent = "";
     try {
-      const answer = await fetch(form.action, { method: "POST", body: fields });
-      const html = await answer.text();
-      if (!answer.ok) throw new Error(new DOMParser().parseFromString(html, "text/html").querySelector("h1")?.textContent ?? html);
+      const response = await fetch(form.action, { method: "POST", body: fields });
+      const html = await response.text();
+      if (!response.ok) throw new Error(new DOMParser().parseFromString(html, "text/html").querySelector("h1")?.textContent ?? html);
       put(html);
       form.elements.text.value = "";
       remember(form.elements.by.value);
     } catch (error) {
-      trouble.textContent = `This was not kept: ${error.message}`;
+      problem.textContent = `The comment was not saved: ${error.message}`;
     }
   }
 
-  async function look() {
+  async function refresh() {
     if (document.hidden) return;
-    const answer = await fetch("comments").catch(() => null);
-    if (answer?.ok) put(await answer.text());
+    const response = await fetch("comments").catch(() => null);
+    if (response?.ok) put(await response.text());
   }
 
   function remember(name) {
@@ -78,11 +78,11 @@
     } catch { return ""; }
   }
 
-  form.addEventListener("submit", say);
-  talk.addEventListener("click", () => show(panel.hidden));
+  form.addEventListener("submit", submit);
+  toggle.addEventListener("click", () => show(panel.hidden));
   form.elements.by.value = remember();
-  setInterval(look, AGAIN_MS);
-  addEventListener("focus", look);
+  setInterval(refresh, REFRESH_MS);
+  addEventListener("focus", refresh);
   show(count() > 0 && innerWidth >= 800);
   pin();
 })();

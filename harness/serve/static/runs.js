@@ -1,21 +1,21 @@
-// Searches while somebody types, keeps the filters in the address, and brings older runs when they come into sight.
+// Searches as the user types, keeps the filters in the URL, and loads older runs on scrolling.
 "use strict";
 (() => {
   const filters = document.getElementById("filters"), found = document.getElementById("found");
   if (!filters) return;
-  let asked = null;
+  let pending = null;
   if (innerWidth < 800 && !filters.querySelector(".set")) filters.querySelector("details").open = false;
 
   async function part(address) {
-    const { signal } = asked, ask = () => fetch(address, { signal });
-    const answer = await ask().catch(ask);  // starting a container is enough for browsers to drop what is under way
-    if (!answer.ok) throw new Error(`the server said ${answer.status}`);
-    return answer.text();
+    const { signal } = pending, request = () => fetch(address, { signal });
+    const response = await request().catch(request);  // browsers drop requests when a container changes the network
+    if (!response.ok) throw new Error(`the server returned ${response.status}`);
+    return response.text();
   }
 
   async function search() {
-    asked?.abort();
-    asked = new AbortController();
+    pending?.abort();
+    pending = new AbortController();
     const given = new URLSearchParams([...new FormData(filters)].filter(([, value]) => value !== ""));
     history.replaceState(null, "", given.size ? `?${given}` : "./");
     filters.querySelectorAll("select").forEach((one) => one.classList.toggle("set", one.value !== ""));
@@ -25,41 +25,41 @@
       found.innerHTML = await part(`?${given}`);
       ready();
     } catch (error) {
-      if (error.name !== "AbortError") tell(error);
+      if (error.name !== "AbortError") showError(error);
     }
   }
 
-  function tell(error) {
-    const said = document.createElement("p");
-    said.className = "error";
-    said.textContent = `The runs could not be looked up: ${error.message}.`;
-    found.replaceChildren(said);
+  function showError(error) {
+    const message = document.createElement("p");
+    message.className = "error";
+    message.textContent = `The runs could not be loaded: ${error.message}.`;
+    found.replaceChildren(message);
   }
 
   async function older(link) {
-    asked ??= new AbortController();
-    sight.unobserve(link);
+    pending ??= new AbortController();
+    observer.unobserve(link);
     try {
       const rows = document.createElement("template");
       rows.innerHTML = `<table><tbody>${await part(link.href)}</tbody></table>`;
-      // What is no row is put before the table by the parser: the link to still older ones.
+      // The parser moves the link to the next page out of the table, since it is not a row.
       found.querySelector("tbody").append(...rows.content.querySelectorAll("tr"));
       const next = rows.content.querySelector(".more");
       if (next) link.replaceWith(next); else link.remove();
       ready();
     } catch (error) {
-      if (error.name !== "AbortError") link.textContent = "The server does not answer: try again";
+      if (error.name !== "AbortError") link.textContent = "The server is not responding: try again";
     }
   }
 
-  const sight = new IntersectionObserver(
+  const observer = new IntersectionObserver(
     (seen) => seen.forEach((one) => { if (one.isIntersecting) older(one.target); }),
     { rootMargin: "1200px" },
   );
 
   function ready() {
     const more = found.querySelector(".more");
-    if (more) sight.observe(more);
+    if (more) observer.observe(more);
   }
 
   filters.addEventListener("input", search);

@@ -22,7 +22,7 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.simulation.copies import current_cpu, die_with_parent
+from raftstorm.harness.simulation.copies import allowed_cpus, die_with_parent, pin_to_cpus
 from raftstorm.harness.simulation.external.protocol import VERSION, Hello, Response
 
 MAX_LINE_BYTES: Final = 16 << 20
@@ -70,7 +70,7 @@ class AdapterProcess:
         """Each node's requests since its last start, with the hashes of the responses."""
         self._request = self._response = self._stderr = b""
         self._failure: Exception | None = None
-        self._cpus = os.sched_getaffinity(0)
+        self._cpus = allowed_cpus()
         self.hello = self._launch()
 
     def request(self, request: dict[str, Any]) -> Response:
@@ -117,8 +117,7 @@ class AdapterProcess:
         for pipe in filter(None, (child.stdin, child.stdout, child.stderr)):
             pipe.close()
         self._failure = self._failure or AdapterError(f"The adapter {self.command} has been closed.")
-        with suppress(OSError):
-            os.sched_setaffinity(0, self._cpus)
+        pin_to_cpus(self._cpus)
 
     def _launch(self) -> Hello:
         self._owner = os.getpid()
@@ -226,10 +225,9 @@ class AdapterProcess:
 
 
 def _spawn(command: str) -> subprocess.Popen[bytes]:
-    cpus = os.sched_getaffinity(0)
+    cpus = allowed_cpus()
     # The two processes take turns, so sharing one CPU costs nothing and avoids a cross-CPU wake-up per exchange.
-    with suppress(OSError, ValueError):
-        os.sched_setaffinity(0, {current_cpu()})
+    pin_to_cpus()
     try:
         return subprocess.Popen(
             shlex.split(command) or [""],
@@ -241,8 +239,7 @@ def _spawn(command: str) -> subprocess.Popen[bytes]:
             preexec_fn=partial(die_with_parent, os.getpid()),
         )
     except (OSError, ValueError) as error:
-        with suppress(OSError):
-            os.sched_setaffinity(0, cpus)
+        pin_to_cpus(cpus)
         raise AdapterError(f"Cannot start --node-command {command}: {getattr(error, 'strerror', error)}.") from error
 
 

@@ -1,4 +1,4 @@
-"""A run that is steered from another terminal, as a user does it, and its session played again."""
+"""Controlling a run on real nodes with `raftstorm do`, and exporting it as a schedule."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from tests.harness.whole_runs import finish, lines, run, start, wait
 
 CLUSTER = ["--nodes", "3", "--rate", "100"]
 ENOUGH = 300
-"""Operations: a twentieth of them are compare-and-sets, of which a verdict needs some."""
+"""Enough operations to include the compare-and-sets that a verdict needs."""
 
 
 @pytest.fixture(autouse=True)
 def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Others on this machine clean up too."""
+    """Uses a private TMPDIR, so that `clean` cannot affect concurrent tests."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "tmp").mkdir()
     monkeypatch.setenv("TMPDIR", str(tmp_path / "tmp"))
@@ -42,25 +42,25 @@ class Session:
     capsys: pytest.CaptureFixture[str]
 
     def do(self, *words: str) -> tuple[int, str]:
-        """In this process: another one would take longer to start than what it does."""
+        """Runs `raftstorm do` in this process and returns its exit code and output."""
         self.capsys.readouterr()
         code = command("do", *words)
         return code, "".join(self.capsys.readouterr()).strip()
 
     def done(self, *words: str) -> str:
-        """What was answered, to what can be done."""
-        code, answer = self.do(*words)
-        assert code == 0, answer
-        return answer
+        """Runs a command that must succeed and returns its output."""
+        code, output = self.do(*words)
+        assert code == 0, output
+        return output
 
     def status(self) -> Any:
-        code, answer = self.do("status", "--json")
-        return json.loads(answer)["status"] if code == 0 else None
+        code, output = self.do("status", "--json")
+        return json.loads(output)["status"] if code == 0 else None
 
 
 @pytest.fixture
 def session(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Session]:
-    """Under load, with a leader."""
+    """A run in its main phase."""
     process = start(tmp_path, "run", "--cluster", "local", *CLUSTER, "--steered", "--name", "session")
     session = Session(tmp_path, process, capsys)
     wait(lambda: bool(session.status()), "the main phase", session.process)
@@ -69,15 +69,15 @@ def session(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Sess
     finish(session.process)
 
 
-def story(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
-    """Which faults took effect, and on whom; what was said besides."""
+def timeline(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
+    """Returns a run's effective faults, and its notes and load changes."""
     history = decode((folder / "results" / "runs" / name / "history.jsonl").read_bytes())
     script = script_from_history(history, begins_ns=0, ends_ns=history.events[-1].time)
-    return [(fault.kind, fault.exact) for fault in script.faults], [said.command for said in script.said]
+    return [(fault.kind, fault.exact) for fault in script.faults], [timed.command for timed in script.timed_commands]
 
 
-def test_a_session_by_hand_is_judged_and_can_be_played_again(session: Session) -> None:
-    assert re.match(r"n\d killed, pid \d+ is gone \(h1, for 1 s\)", session.done("kill", "leader", "--for", "1s"))
+def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
+    assert re.match(r"n\d killed, pid \d+ \(h1, for 1 s\)", session.done("kill", "leader", "--for", "1s"))
     assert "n1" in session.done("cut", "n1", "n2", "--hold")
     session.done("note", "a <b>second</b> election")
     assert [fault["fault"] for fault in session.status()["faults"]][-1] == "h2"
@@ -86,10 +86,10 @@ def test_a_session_by_hand_is_judged_and_can_be_played_again(session: Session) -
     wait(lambda: session.status()["faults"] == [], "the end of the first fault: it may have hit n3")
     session.done("clock", "n3", "-30s", "--for", "1s")
     session.done("heal")
-    code, answer = session.do("kil", "leader")
-    assert (code, "did you mean 'kill'?" in answer) == (3, True), answer
-    code, answer = session.do("kill", "n9")
-    assert (code, "n9" in answer) == (3, True), answer
+    code, output = session.do("kil", "leader")
+    assert (code, "did you mean 'kill'?" in output) == (3, True), output
+    code, output = session.do("kill", "n9")
+    assert (code, "n9" in output) == (3, True), output
 
     wait(lambda: session.status()["ok"] > ENOUGH, "a history that proves something")
     assert session.do("stop")[0] == 0
@@ -99,14 +99,14 @@ def test_a_session_by_hand_is_judged_and_can_be_played_again(session: Session) -
     report = (session.folder / "results" / "runs" / "session" / "report.html").read_text()
     assert "a &lt;b&gt;second&lt;/b&gt; election" in report
 
-    faults, said = story(session.folder, "session")
+    faults, commands = timeline(session.folder, "session")
     assert [kind for kind, _ in faults] == ["kill", "partition", "clock"]
-    assert said == [Note("a <b>second</b> election"), Load(80.0)]
+    assert commands == [Note("a <b>second</b> election"), Load(80.0)]
     assert command("schedule", "session", "--out", "story.toml") == 0
     ends_s = max(fault["until"] for fault in tomllib.loads(Path("story.toml").read_text())["fault"])
     simulated = ["--cluster", "sim", "--nodes", "3", "--rate", "20", "--time-limit", f"{ends_s + 1}", "--name", "again"]
     assert command("run", *simulated, "--schedule", "story.toml") in (0, 2)
-    assert story(session.folder, "again") == (faults, said)
+    assert timeline(session.folder, "again") == (faults, commands)
 
 
 @pytest.fixture
@@ -118,7 +118,6 @@ def screen(tmp_path: Path, name: str) -> Popen[str]:
 
 
 def wait_for_lines(folder: Path, name: str, enough: int, screen: Popen[str]) -> None:
-    """In the history: two for an operation."""
     wait(lambda: lines(folder / "results" / "runs" / name / "history.jsonl") > enough, "operations", screen)
 
 
@@ -143,7 +142,7 @@ def test_a_session_that_is_killed_with_its_screen_is_cleaned_away(
         assert command("do", "status") == 3
         return "No run in" in capsys.readouterr().err
 
-    wait(is_gone, "the end of a process that it was just starting, and that holds its door open until it has begun")
+    wait(is_gone, "a starting child process to release the inherited socket")
     assert command("check", name) in (0, 2)
     code, out, err = run(tmp_path, "clean")
     assert (code, name in out) == (0, True), out + err

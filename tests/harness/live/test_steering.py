@@ -1,4 +1,4 @@
-"""Steering in the virtual world, on a cluster that fails where the test says so."""
+"""The command controller, in virtual time against a scripted fake cluster."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.steering.controller import Steering
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.command import command
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
 
 KINDS = load_kinds(["partition", "kill", "pause", "clock"])
@@ -46,8 +47,8 @@ class Recorder(FakeRecorder):
         return event
 
 
-def steered(body: Callable[[Steering, FakeCluster], Coroutine[Any, Any, Any]], **scripts: list[str]) -> Recorder:
-    """Runs the body beside a nemesis, and gives what was recorded."""
+def run_controller(body: Callable[[Steering, FakeCluster], Coroutine[Any, Any, Any]], **scripts: list[str]) -> Recorder:
+    """Runs the body concurrently with a nemesis and returns the recorder."""
     world = VirtualWorld(0)
     cluster = FakeCluster(world, scripts=scripts)
     recorder = Recorder(world)
@@ -78,47 +79,47 @@ def steered(body: Callable[[Steering, FakeCluster], Coroutine[Any, Any, Any]], *
 
 def test_a_fault_is_answered_with_its_evidence_and_ends_by_itself() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
-        answer = await steering.obey(["kill", "leader", "--for", "5s"])
-        assert (answer["fault"], answer["targets"], answer["evidence"]) == ("h1", ["n1"], {"did": "kill"})
-        assert answer["text"] == "n1 killed (h1, for 5 s)"
+        response = await steering.obey(["kill", "leader", "--for", "5s"])
+        assert (response["fault"], response["targets"], response["evidence"]) == ("h1", ["n1"], {"did": "kill"})
+        assert response["text"] == "n1 killed (h1, for 5 s)"
         await cluster.world.sleep(4.9)
         assert cluster.down == {"n1"}
         await cluster.world.sleep(0.2)
         assert not cluster.down
 
-    assert steered(body).lines == ["h1 begin ok", "h1 end ok"]
+    assert run_controller(body).lines == ["h1 begin ok", "h1 end ok"]
 
 
-def test_what_finds_no_target_is_refused_and_does_not_strike_later() -> None:
+def test_a_fault_without_a_target_is_not_postponed() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
         await steering.obey(["kill", "n1", "--for", "2s"])
-        with pytest.raises(BadInput, match="kill found nobody to hit: n1 is held by another fault"):
+        with pytest.raises(BadInput, match="kill has no target: n1 is held by another fault"):
             await steering.obey(["kill", "n1"])
         with pytest.raises(BadInput, match="nobody is known to lead"):
             await steering.obey(["pause", "leader"])
         await cluster.world.sleep(10)
         assert cluster.whole
 
-    lines = steered(body).lines
+    lines = run_controller(body).lines
     assert lines == ["h1 begin ok", "h2 begin fail no-target", "h3 begin fail no-target", "h1 end ok"]
 
 
-def test_what_takes_no_effect_is_undone_and_refused() -> None:
+def test_an_ineffective_fault_is_refused() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
-        with pytest.raises(BadInput, match="kill n2 took no effect: n3: no kill"):
+        with pytest.raises(BadInput, match="kill n2 had no effect: n3: no kill"):
             await steering.obey(["kill", "n2"])
         await cluster.world.sleep(5)
 
-    assert steered(body, kill=["weak", "fine"]).lines == ["h1 begin fail no-effect"]
+    assert run_controller(body, kill=["weak", "fine"]).lines == ["h1 begin fail no-effect"]
 
 
-def test_what_is_left_of_a_refused_fault_is_lifted() -> None:
+def test_a_partly_applied_fault_is_lifted() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
-        with pytest.raises(BadInput, match="took no effect"):
+        with pytest.raises(BadInput, match="had no effect"):
             await steering.obey(["cut", "n1", "n2"])
         await cluster.world.sleep(5)
 
-    lines = steered(body, cut=["weak"], heal=["weak"] * 8 + ["fine"]).lines
+    lines = run_controller(body, cut=["weak"], heal=["weak"] * 8 + ["fine"]).lines
     assert lines == ["h1 begin fail no-effect", "h1 end ok"]
 
 
@@ -128,17 +129,17 @@ def test_undo_takes_the_last_one_or_the_one_that_is_named() -> None:
             await steering.obey(words.split())
         assert (await steering.obey(["undo"]))["fault"] == "h3"
         assert (await steering.obey(["undo", "1"]))["fault"] == "h1"
-        with pytest.raises(BadInput, match="there are h2"):
+        with pytest.raises(BadInput, match="active faults: h2"):
             await steering.obey(["undo", "h1"])
         assert (await steering.obey(["undo"]))["fault"] == "h2"
-        with pytest.raises(BadInput, match="No fault is in force"):
+        with pytest.raises(BadInput, match="No fault is active"):
             await steering.obey(["undo"])
         assert cluster.whole
 
-    steered(body)
+    run_controller(body)
 
 
-def test_heal_lifts_everything_and_keeps_drawn_faults_away() -> None:
+def test_heal_also_disables_random_faults() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
         for words in ("kill n1 --hold", "partition n2 / n3"):
             await steering.obey(words.split())
@@ -150,7 +151,7 @@ def test_heal_lifts_everything_and_keeps_drawn_faults_away() -> None:
         assert steering.drawn
         assert (await steering.obey(["again", "--for", "1s"]))["text"].endswith("(h3, for 1 s)")
 
-    steered(body)
+    run_controller(body)
 
 
 def test_healing_keeps_no_command_waiting() -> None:
@@ -166,64 +167,88 @@ def test_healing_keeps_no_command_waiting() -> None:
         await steering.obey(["undo", "2"])
         await healing
 
-    steered(body, restart=["weak", "weak", "fine"])
+    run_controller(body, restart=["weak", "weak", "fine"])
 
 
 def test_a_fault_whose_node_is_lost_counts_as_in_force() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
-        with pytest.raises(BadInput, match=r"nobody knows whether it took effect: .* \(h1, for 30 s\)"):
+        with pytest.raises(BadInput, match=r"could not be verified: .* \(h1, for 30 s\)"):
             await steering.obey(["kill", "n1"])
         await steering.obey(["undo"])
 
-    assert steered(body, kill=["lost", "fine"]).lines == ["h1 begin info control", "h1 end ok"]
+    assert run_controller(body, kill=["lost", "fine"]).lines == ["h1 begin info control", "h1 end ok"]
 
 
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("", "What is to happen"),
+        ("", "No command was given"),
         ("klil leader", "did you mean 'kill'"),
-        ("power n1", "Nothing here can do power faults"),
-        ("load", "load takes operations a second"),
+        ("power n1", "does not support power faults"),
+        ("load", "load takes operations per second"),
         ("load fast", "not 'fast'"),
         ("load -1", "not '-1'"),
         ("load nan", "not 'nan'"),
-        ("note", "note takes what there is to say"),
+        ("note", "note takes a text"),
         ("drawn", "drawn takes on or off"),
-        ("again", "Nothing was asked for yet"),
-        ("heal n1", "heal takes no 'n1'"),
+        ("again", "no earlier fault"),
+        ("heal n1", "heal does not take the argument 'n1'"),
         ("clock n1", "offset_s"),
     ],
 )
-def test_what_makes_no_sense(words: str, message: str) -> None:
+def test_invalid_commands(words: str, message: str) -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match=message):
             await steering.obey(words.split())
 
-    assert steered(body).events == []
+    assert run_controller(body).events == []
 
 
-def test_what_was_asked_for_when_the_main_phase_ends_is_answered() -> None:
+def test_pending_commands_fail_when_the_main_phase_ends() -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
-        asked = cluster.world.spawn(steering.obey(["kill", "n1"]), name="asked")
+        request = cluster.world.spawn(steering.obey(["kill", "n1"]), name="asked")
         await cluster.world.sleep(0.001)
         steering.over()
         with pytest.raises(BadInput, match="the main phase has ended"):
-            await asked
+            await request
 
-    steered(body)
+    run_controller(body)
 
 
 @pytest.mark.parametrize("words", ["undo", "heal"])
-def test_what_could_not_be_lifted_is_tried_again(words: str) -> None:
+def test_a_failed_undo_can_be_retried(words: str) -> None:
     async def body(steering: Steering, cluster: FakeCluster) -> None:
         await steering.obey(["kill", "n1"])
-        with pytest.raises(BadInput, match="still in force"):
+        with pytest.raises(BadInput, match="still active"):
             await steering.obey(["undo"])
         await steering.obey([words])
         assert cluster.whole
 
-    assert steered(body, restart=["weak"] * 8 + ["fine"]).lines[-1] == "h1 end ok"
+    assert run_controller(body, restart=["weak"] * 8 + ["fine"]).lines[-1] == "h1 end ok"
+
+
+def test_an_election_is_timed_from_the_fault_that_hit_the_leader() -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        events: list[dict[str, Any]] = []
+        steering.observe_leader("n1", 1)
+        steering.listen(events.append)
+        for line in ("kill n1", "undo", "pause n3"):
+            await steering.obey(line.split())
+            await cluster.world.sleep(0.1)
+        steering.observe_leader("n2", 2)
+        assert events[-1]["text"] == f"n2 leads term 2, {cluster.world.now() / 1e6:.0f} ms after the kill"
+
+    run_controller(body)
+
+
+def test_help_lists_commands_kinds_and_variants(capsys: pytest.CaptureFixture[str]) -> None:
+    async def body(steering: Steering, cluster: FakeCluster) -> None:
+        for line, expected in {"?": "isolate leader", "help faults": "kill, pause", "help kill": "majority"}.items():
+            assert expected in (await steering.obey(line.split()))["text"]
+
+    run_controller(body)
+    assert command("do", "help", "--results", "no-such-directory") == 0
+    assert "isolate leader" in capsys.readouterr().out
 
 
 def test_nothing_is_done_after_the_main_phase() -> None:
@@ -232,4 +257,4 @@ def test_nothing_is_done_after_the_main_phase() -> None:
         with pytest.raises(BadInput, match="the main phase has ended"):
             await steering.obey(["kill", "n1"])
 
-    assert steered(body).events == []
+    assert run_controller(body).events == []

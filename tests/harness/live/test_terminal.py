@@ -1,5 +1,4 @@
-"""`raftstorm live` in a terminal, as a user sees it. What is on the screen, tests/harness/live/test_screen.py looks
-at."""
+"""Detaching, rejoining and exit codes of `raftstorm live` in a pseudo-terminal."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ F10 = b"\x1b[21~"
 
 
 class Terminal:
-    """Of the usual size, with a command in it."""
+    """Runs a command in an 80x24 pseudo-terminal."""
 
     def __init__(self, folder: Path, *arguments: str) -> None:
         self._ours, theirs = pty.openpty()
@@ -45,7 +44,7 @@ class Terminal:
         os.write(self._ours, keys)
 
     def until(self, wanted: str) -> None:
-        """What came before it is not looked at again."""
+        """Consumes output up to and including the text."""
         ends_s = time.monotonic() + DEADLINE_S
         while wanted.encode() not in self._seen:
             assert time.monotonic() < ends_s, f"{wanted!r} never came: {self._seen[-2000:]!r}"
@@ -62,23 +61,24 @@ class Terminal:
 @pytest.fixture
 def session(tmp_path: Path, name: str) -> Iterator[Terminal]:
     terminal = Terminal(tmp_path, "live", "--cluster", "sim", "--nodes", "3", "--seed", "1", "--name", name)
-    terminal.until("time stands still")
+    terminal.until("paused at")
     yield terminal
     terminal.close()
 
 
-def test_a_session_is_left_joined_again_and_judged(tmp_path: Path, name: str, session: Terminal) -> None:
-    session.press(b"q")
-    session.until(f"{name} goes on. To come back: raftstorm live --join {name}")
+def test_detach_rejoin_and_stop(tmp_path: Path, name: str, session: Terminal) -> None:
+    session.press(b"quit\r")
+    session.until(f"{name} is still running. To reconnect: raftstorm live --join {name}")
     assert session.process.wait(DEADLINE_S) == 0
 
     again = Terminal(tmp_path, "live", "--join", name)
     try:
         again.until("run 1s")
-        again.press(b" ")
+        again.press(b"run 1s\r")
         again.until("main 1.")
         again.press(F10)
-        again.until("the verdict")
+        again.until("Too few workload operations")
+        again.until("UNKNOWN")
         again.press(b"q")
         again.until(f"Report: results/runs/{name}/report.html")
         assert again.process.wait(DEADLINE_S) in (0, 2)
@@ -86,13 +86,13 @@ def test_a_session_is_left_joined_again_and_judged(tmp_path: Path, name: str, se
         again.close()
     late = Terminal(tmp_path, "live", "--join", name)
     try:
-        late.until(f"{name} is not going on")
+        late.until(f"{name} is not running")
         assert late.process.wait(DEADLINE_S) == 3
     finally:
         late.close()
 
 
-def test_a_screen_whose_session_is_killed_says_what_is_left(name: str, session: Terminal) -> None:
+def test_the_screen_reports_a_killed_run(name: str, session: Terminal) -> None:
     [pid] = [pid for pid, command in processes_of(name).items() if " run " in command]
     os.kill(pid, signal.SIGKILL)
     session.until(f"{name} ended without a verdict")

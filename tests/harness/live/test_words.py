@@ -1,4 +1,4 @@
-"""What may be said of faults by hand."""
+"""Parsing of interactive fault commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KINDS = load_kinds(plugins.names("fault"))
 NODES = ("n1", "n2", "n3", "n4", "n5")
 
 
-def said(text: str) -> Asked:
+def parse(text: str) -> Asked:
     return fault(text.split(), KINDS, NODES)
 
 
@@ -30,6 +30,7 @@ def said(text: str) -> Asked:
         ("partition leader", "partition", None, {"groups": [["leader"]]}),
         ("partition links=n1>n2", "partition", None, {"links": [["n1", "n2"]]}),
         ("cut n1 n2", "partition", None, {"links": [["n1", "n2"], ["n2", "n1"]]}),
+        ("isolate leader n2", "partition", None, {"groups": [["leader", "n2"]]}),
         ("cut leader", "partition", None, {"groups": [["leader"]]}),
         ("clock n4 -30s", "clock", None, {"nodes": ["n4"], "offset_s": -30.0}),
         ("clock leader 100ms period_s=0.2", "clock", None, {"nodes": ["leader"], "offset_s": 0.1, "period_s": 0.2}),
@@ -40,50 +41,51 @@ def said(text: str) -> Asked:
         ("power n2 torn=true", "power", None, {"nodes": ["n2"], "torn": True}),
     ],
 )
-def test_what_is_understood(text: str, kind: str, variant: str | None, exact: dict[str, Any] | None) -> None:
-    asked = said(text)
-    assert asked == Asked(kind, variant, exact, 30.0)
-    check_command(Begin("h1", asked.kind, asked.variant, exact=asked.exact), KINDS, NODES)
+def test_valid_commands(text: str, kind: str, variant: str | None, exact: dict[str, Any] | None) -> None:
+    request = parse(text)
+    assert request == Asked(kind, variant, exact, 30.0)
+    check_command(Begin("h1", request.kind, request.variant, exact=request.exact), KINDS, NODES)
 
 
-def test_every_variant_of_every_kind_can_be_said() -> None:
+def test_every_variant_parses() -> None:
     for name, kind in KINDS.items():
         for variant in kind.variants:
-            assert said(f"{name} {variant}") == Asked(name, variant, None, 30.0)
+            assert parse(f"{name} {variant}") == Asked(name, variant, None, 30.0)
 
 
 @pytest.mark.parametrize(
     ("text", "seconds"), [("--for 5s", 5.0), ("--for 100ms", 0.1), ("--for 2m", 120.0), ("--hold", None), ("", 30.0)]
 )
 def test_how_long(text: str, seconds: float | None) -> None:
-    assert said(f"kill leader {text}").seconds == seconds
-    assert said(f"{text} kill leader").seconds == seconds
+    assert parse(f"kill leader {text}").seconds == seconds
+    assert parse(f"{text} kill leader").seconds == seconds
 
 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
         ("kill", "kill takes a variant"),
-        ("kill ledaer", "'ledaer' means nothing here: did you mean 'leader'"),
+        ("kill ledaer", "Unknown argument 'ledaer': did you mean 'leader'"),
         ("kill n9", "did you mean 'n"),
-        ("kill leader --for", "--for takes a time"),
+        ("kill leader --for", "--for takes a duration"),
         ("kill leader --fro 5s", "did you mean '--for'"),
         ("partition n1 --hodl", "did you mean '--hold'"),
-        ("kill leader --for soon", "'soon' is no time"),
-        ("kill leader --for -5s", "more than no time"),
-        (f"kill leader --for {'9' * 400}s", "--hold is until it is undone"),
-        ("kill leader --for 5s --hold", "give one of them"),
-        ("--for 5s", "What is to happen"),
+        ("kill leader --for soon", "'soon' is not a duration"),
+        ("kill leader --for -5s", "must be positive"),
+        (f"kill leader --for {'9' * 400}s", "use --hold for no limit"),
+        ("kill leader --for 5s --hold", "cannot be combined"),
+        ("--for 5s", "No command was given"),
+        ("isolate", "isolate takes one or more nodes"),
         ("cut n1 n1", "cut takes two nodes"),
         ("cut n1 n2 n3", "cut takes two nodes"),
         ("delay n1", "delay takes one node or two"),
-        ("delay n1 n2 slow", "'slow' is no time"),
+        ("delay n1 n2 slow", "'slow' is not a duration"),
         ("partition n1 /", "A group of the partition is empty"),
     ],
 )
-def test_what_is_not(text: str, message: str) -> None:
+def test_invalid_commands(text: str, message: str) -> None:
     with pytest.raises(BadInput, match=message):
-        said(text)
+        parse(text)
 
 
 def test_times() -> None:

@@ -1,4 +1,4 @@
-"""Some runs, and a server over them. It listens on 127.0.0.1, whatever a test is about."""
+"""Sample runs and a server for them, which always listens on 127.0.0.1."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.results.folders import make
 from tests.results.test_index import STALE, TWICE, VOTE, write
 
 STALE_RUN = "stale"
-"""A whole run, with a report. The others have no history."""
+"""The only sample run that has a history."""
 
 
 @pytest.fixture(scope="module")

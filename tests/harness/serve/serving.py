@@ -1,4 +1,4 @@
-"""The server as a program of its own thread, and questions to it without a browser."""
+"""Runs the web server in a thread and sends it requests without a browser."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from raftstorm.harness.serve.app import application
 from raftstorm.harness.serve.shelf import Shelf
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     text: str
     headers: Mapping[str, str]
@@ -31,23 +31,23 @@ class Served(NamedTuple):
     def url(self) -> str:
         return f"http://127.0.0.1:{self.port}/"
 
-    def get(self, path: str, **headers: str) -> Answer:
-        return self.ask("GET", path, None, headers)
+    def get(self, path: str, **headers: str) -> Response:
+        return self.request("GET", path, None, headers)
 
-    def post(self, path: str, fields: Mapping[str, Any], **headers: str) -> Answer:
-        return self.ask("POST", path, urlencode(fields).encode(), headers)
+    def post(self, path: str, fields: Mapping[str, Any], **headers: str) -> Response:
+        return self.request("POST", path, urlencode(fields).encode(), headers)
 
-    def ask(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> Answer:
-        """The path goes as it is: no client makes it harmless first. Names of headers have _ for -."""
+    def request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> Response:
+        """Sends the path verbatim, without normalizing it. Underscores in header names become dashes."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
         named = {"Host": f"127.0.0.1:{self.port}"} | {name.replace("_", "-"): value for name, value in headers.items()}
         connection.request(method, path, body, named)
-        answer = connection.getresponse()
-        told = Answer(
-            answer.status, answer.read().decode(), {name.lower(): value for name, value in answer.getheaders()}
+        response = connection.getresponse()
+        result = Response(
+            response.status, response.read().decode(), {name.lower(): value for name, value in response.getheaders()}
         )
         connection.close()
-        return told
+        return result
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Who may ask, and what stays inside."""
+"""Host, token and origin checks, path containment and security headers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TOKEN = "a token + more"
 
 @pytest.fixture(scope="module")
 def guarded(runs: Path) -> Iterator[Served]:
-    """As it is where other machines can ask."""
+    """A server configured as it would be for remote access."""
     with served(runs, names=["raft.example"], token=TOKEN) as it:
         yield it
 
@@ -34,26 +34,26 @@ def guarded(runs: Path) -> Iterator[Served]:
         ("", 421),
     ],
 )
-def test_names_that_others_lead_here_are_refused(server: Served, host: str, status: int) -> None:
-    """An address in numbers cannot be faked by a DNS server."""
+def test_unknown_host_names_are_refused(server: Served, host: str, status: int) -> None:
+    """IP addresses are allowed, since DNS rebinding cannot affect them."""
     assert server.get("/", Host=host).status == status
 
 
-def test_a_name_that_was_given(guarded: Served) -> None:
+def test_a_configured_name_is_accepted(guarded: Served) -> None:
     header = f"Bearer {TOKEN}"
     assert guarded.get("/", Host="raft.example", Authorization=header).status == 200
 
 
-def test_a_token_is_wanted(guarded: Served) -> None:
+def test_a_token_is_required(guarded: Served) -> None:
     for path in ("/", "/static/style.css", "/runs/stale/report.html", "/nowhere", "/?token=wrong"):
-        answer = guarded.get(path)
-        assert (answer.status, "stale" in answer.text) == (401, False)
+        response = guarded.get(path)
+        assert (response.status, "stale" in response.text) == (401, False)
     assert guarded.get("/", Authorization="Bearer wrong").status == 401
     assert guarded.post("/runs/quiet/comments", {"text": "x"}).status == 401
     assert guarded.get("/", Authorization=f"Bearer {TOKEN}").status == 200
 
 
-def test_a_link_is_opened_once(guarded: Served) -> None:
+def test_a_token_link_sets_a_cookie(guarded: Served) -> None:
     first = guarded.get("/runs/stale/?token=a+token+%2B+more&text=a%26b")
     assert (first.status, first.headers["location"]) == (303, "?text=a%26b")
     cookie = first.headers["set-cookie"]
@@ -72,13 +72,29 @@ def test_a_link_is_opened_once(guarded: Served) -> None:
         ({"Origin": "http://localhost:1", "Host": "localhost:1"}, 303),
         ({"Sec_Fetch_Site": "cross-site"}, 403),
         ({"Sec_Fetch_Site": "same-site", "Origin": "http://localhost:1", "Host": "localhost:1"}, 403),
+        ({"Origin": "http://localhost:2", "Host": "localhost:1"}, 403),
+        ({"Origin": "http://localhost", "Host": "127.0.0.1:1"}, 403),
+        ({"Origin": "http://["}, 403),
         ({"Origin": "null"}, 403),
     ],
 )
-def test_other_sites_post_nothing(server: Served, runs: Path, headers: dict[str, str], status: int) -> None:
+def test_cross_origin_posts_are_refused(server: Served, runs: Path, headers: dict[str, str], status: int) -> None:
     before = len(read_comments(runs / "quiet"))
     assert server.post("/runs/quiet/comments", {"text": "x"}, **headers).status == status
     assert len(read_comments(runs / "quiet")) - before == (status == 303)
+
+
+@pytest.mark.parametrize(
+    ("origin", "host", "status"),
+    [
+        ("https://raft.example", "127.0.0.1:1", 303),
+        ("https://raft.example:444", "127.0.0.1:1", 403),
+        ("http://raft.example", "raft.example:8787", 403),
+    ],
+)
+def test_a_proxy_origin_must_match_with_its_port(guarded: Served, origin: str, host: str, status: int) -> None:
+    headers = {"Origin": origin, "Host": host, "Authorization": f"Bearer {TOKEN}"}
+    assert guarded.post("/runs/quiet/comments", {"text": "x"}, **headers).status == status
 
 
 def test_paths_stay_inside(server: Served, runs: Path) -> None:
@@ -91,17 +107,17 @@ def test_paths_stay_inside(server: Served, runs: Path) -> None:
     (secret / "comments.jsonl").write_text('{"at": "", "text": "secret"}')
     (runs / "twice" / "comments.jsonl").symlink_to(secret / "comments.jsonl")
     for run in ("../secret", "..%2fsecret", "%2e%2e/secret", "link", "%2e%2e%2fsecret", ".", "..", "x" * 5000, "a%00b"):
-        answer = server.get(f"/runs/{run}/report.html")
-        assert (answer.status, "secret</" in answer.text) == (404, False), run
+        response = server.get(f"/runs/{run}/report.html")
+        assert (response.status, "secret</" in response.text) == (404, False), run
     for page in ("", "report.html", "comments"):
-        answer = server.get(f"/runs/twice/{page}")
-        assert (answer.status, "secret" in answer.text) == (200, False), page
+        response = server.get(f"/runs/twice/{page}")
+        assert (response.status, "secret" in response.text) == (200, False), page
     assert server.get("/static/../app.py").status == 404
     assert server.get("/static/%2e%2e/app.py").status == 404
 
 
 def test_policies(server: Served) -> None:
-    """A report may run its scripts, but is a page of nobody's; ours run no other script."""
+    """Reports run sandboxed, and our pages run only our scripts."""
     assert "sandbox allow-scripts" in server.get("/runs/stale/report.html").headers["content-security-policy"]
     page = server.get("/").headers
     assert "script-src 'self'" in page["content-security-policy"]

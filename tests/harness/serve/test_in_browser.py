@@ -1,4 +1,4 @@
-"""What somebody does who was not there: looks for a stale read, reads its report, says something about it."""
+"""Searching, reading, commenting and comparing in a real browser."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.results.test_index import STALE, write
 REPORT = """<!doctype html><html><head><meta charset="utf-8">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
 </head><body><h1>Invalid</h1></body></html>"""
-"""Its policy lets none of its scripts run, and ours is there all the same."""
+"""A report whose policy blocks all scripts. The bridge script must still run."""
 
 
 def test_a_stale_read_is_found_by_typing(page: Page, server: Served) -> None:
@@ -33,7 +33,7 @@ def test_a_stale_read_is_found_by_typing(page: Page, server: Served) -> None:
 
 
 def test_runs_are_found_though_a_request_is_lost(page: Page, server: Served) -> None:
-    """As browsers lose them when a network changes."""
+    """Browsers drop requests when the network changes."""
     page.goto(server.url)
     page.evaluate("""() => {
         const ask = window.fetch;
@@ -43,24 +43,23 @@ def test_runs_are_found_though_a_request_is_lost(page: Page, server: Served) -> 
     expect(page.locator(".runs .name a")).to_have_text(["rival", "stale"])
 
 
-def test_a_run_that_goes_on_is_told_once(page: Page, tmp_path: Path) -> None:
-    """Although the browser connects again after an interruption, and hears everything again."""
+def test_reconnecting_does_not_duplicate_events(page: Page, tmp_path: Path) -> None:
     connected: list[str] = []
 
-    def tell(route: Route) -> None:
+    def send_events(route: Route) -> None:
         connected.append(route.request.url)
-        story = 'retry: 10\n\ndata: {"event": "leader", "at_s": 1, "text": "n1 leads term 1"}\n\n'
-        route.fulfill(content_type="text/event-stream", body=story)
+        stream = 'retry: 10\n\ndata: {"event": "leader", "at_s": 1, "text": "n1 leads term 1"}\n\n'
+        route.fulfill(content_type="text/event-stream", body=stream)
 
     (tmp_path / "now").mkdir()
     (tmp_path / "now" / "run.json").write_text("{}")
     (tmp_path / "now" / "history.jsonl").write_text("")
-    page.route("**/events", tell)
+    page.route("**/events", send_events)
     with served(tmp_path) as server, Door(tmp_path / "now"):
         page.goto(f"{server.url}runs/now/")
         while len(connected) < 3:
             page.wait_for_timeout(20)
-        expect(page.locator("#story li")).to_have_count(1)
+        expect(page.locator("#events li")).to_have_count(1)
 
 
 def test_a_run_is_read_and_commented(browser: Browser, server: Served, runs: Path) -> None:
@@ -71,13 +70,13 @@ def test_a_run_is_read_and_commented(browser: Browser, server: Served, runs: Pat
         expect(report.locator("h1")).to_contain_text("Invalid")
         report.locator("body").evaluate("() => { location.hash = 't=4.0-4.5&op=42' }")
         page.wait_for_url("**/runs/stale/#t=4.0-4.5&op=42")
-        page.click("#talk")
+        page.click("#toggle")
         page.fill("[name=text]", "Here <b>n1</b> was cut off")
         page.fill("[name=by]", "Ann")
         page.click("text=Comment >> nth=-1")
         expect(page.locator(".comment p")).to_have_text("Here <b>n1</b> was cut off")
-        (said,) = read_comments(runs / "stale")
-        assert (said.by, said.from_s, said.to_s, said.operation) == ("Ann", 4.0, 4.5, 42)
+        (comment,) = read_comments(runs / "stale")
+        assert (comment.by, comment.from_s, comment.to_s, comment.operation) == ("Ann", 4.0, 4.5, 42)
 
         colleague.goto(f"{server.url}runs/stale/")
         colleague.click(".comment a")
@@ -88,7 +87,7 @@ def test_a_run_is_read_and_commented(browser: Browser, server: Served, runs: Pat
 
 
 def test_two_runs_are_chosen_and_compared(page: Page, server: Served) -> None:
-    """The first stays chosen while somebody looks for the second."""
+    """The first run stays selected during the search for the second."""
     page.goto(server.url)
     page.check(".pick [value=quiet]")
     expect(page.locator("#compare")).to_be_disabled()
@@ -102,23 +101,23 @@ def test_two_runs_are_chosen_and_compared(page: Page, server: Served) -> None:
 
 
 def test_two_runs_are_aligned_at_a_fault(page: Page, tmp_path: Path) -> None:
-    """One of them was kept by a night."""
+    """One of the runs belongs to a nightly result."""
     make(tmp_path / "runs" / "longer", operations=200, seconds=30)
     make(tmp_path / "nights" / "monday" / "failures" / "shorter", operations=200, seconds=20)
     with served(tmp_path / "runs") as server:
         page.goto(f"{server.url}compare?run=longer&run=monday/failures/shorter")
-        told = page.locator("#aligned")
-        expect(told).to_have_text("Aligned at partition isolate-leader. Run 2 is drawn 1.6 s later.")
+        caption = page.locator("#aligned")
+        expect(caption).to_have_text("Aligned at partition isolate-leader. Run 2 is drawn 1.6 s later.")
         page.click("#from-begin")
-        expect(told).to_have_text("Both from their beginning.")
+        expect(caption).to_have_text("Aligned at the start.")
         page.locator("[data-began]").nth(2).click()
-        expect(told).to_have_text("Aligned at kill leader. Run 2 is drawn 3.5 s later.")
+        expect(caption).to_have_text("Aligned at kill leader. Run 2 is drawn 3.5 s later.")
         page.click("thead a >> nth=1")
         page.wait_for_url("**/nights/monday/failures/shorter/")
 
 
 def test_two_thousand_runs(browser: Browser, tmp_path: Path) -> None:
-    """Older ones come while one scrolls, and nothing is wider than a phone."""
+    """Older runs load on scrolling, and the page fits a phone."""
     for number in range(2000):
         write(tmp_path, f"r{number:04}", 1 + number // 100, [STALE] if number % 400 == 0 else [])
     with served(tmp_path) as server, opened(browser, viewport={"width": 390, "height": 800}) as page:
@@ -153,7 +152,7 @@ for (const [name, attempt] of Object.entries(tried)) {
 
 
 def test_a_report_reaches_nothing_but_itself(browser: Browser, server: Served, runs: Path) -> None:
-    """It may come from any machine. The browser complains in the console, so this page is none that tests listen to."""
+    """Uses a separate page, since the blocked attempts log console errors."""
     (runs / "quiet" / "report.html").write_text(PRYING)
     page = browser.new_page()
     steady(page.context)

@@ -1,4 +1,4 @@
-"""Failures, nights, comparisons, and runs that are going on."""
+"""The pages for failures, nightly results, comparisons and runs in progress."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from raftstorm.results.comments import read_comments
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.serve.serving import Served, served
 from tests.results.nightly.fake_results import CELLS, STALE, VOTE, night
-from tests.results.test_index import write
+from tests.results.test_index import TWICE, write
 
 FAILURE = "failures/one?system=raft&workload=register&checker=linearizable&kind=stale-read"
 
@@ -27,6 +27,7 @@ def with_nights(runs: Path) -> Iterator[Served]:
     nights = runs.parent / "nights"
     folders = [night(nights, day, {STALE: 0.1, VOTE: 0.05} if day > 2 else {}, sources=day) for day in range(1, 5)]
     write_outputs(folders[-1], folders, [])
+    (nights / "latest").symlink_to(folders[-1].name)
     with served(runs) as it:
         yield it
 
@@ -40,31 +41,45 @@ def test_nights_are_a_grid(with_nights: Served) -> None:
     assert "stale-read" in cell
 
 
-def test_a_night_tells_what_it_told_in_the_morning(with_nights: Served) -> None:
+def test_the_nightly_summary_is_embedded(with_nights: Served) -> None:
     assert '<iframe id="report"' in with_nights.get("/nights/night-04/").text
-    morning = with_nights.get("/nights/night-04/index.html")
-    assert "stale read" in morning.text
-    assert "sandbox" in morning.headers["content-security-policy"]
+    summary = with_nights.get("/nights/night-04/index.html")
+    assert "stale read" in summary.text
+    assert "sandbox" in summary.headers["content-security-policy"]
     for missing in ("/nights/..%2fruns/", "/nights/none/", "/nights/night-01/index.html", "/nights/night-04/etc/x/"):
         assert with_nights.get(missing).status == 404
 
 
-def test_a_run_of_a_night(with_nights: Served, runs: Path) -> None:
-    """What is said about a copy is said about the run."""
+def test_comments_on_a_nightly_run(with_nights: Served, runs: Path) -> None:
+    """A comment on the artifact copy is stored with the original run."""
     folder = runs.parent / "nights" / "night-04"
-    for room in ("runs", "failures"):
-        write(folder / room, "deep-3", 4, [])
+    for directory in ("runs", "failures"):
+        write(folder / directory, "deep-3", 4, [])
     assert with_nights.post("/nights/night-04/failures/deep-3/comments", {"text": "both"}).status == 303
     assert [one.text for one in read_comments(folder / "runs" / "deep-3")] == ["both"]
     assert "both" in with_nights.get("/nights/night-04/runs/deep-3/").text
+
+
+def test_search_finds_each_nightly_run_once(tmp_path: Path) -> None:
+    write(tmp_path / "runs", "manual", 1, [TWICE], workload=["lock"])
+    for directory in ("runs", "small", "failures"):
+        write(tmp_path / "nights" / "monday" / directory, "deep-3", 2, [TWICE], workload=["lock"], bug=directory)
+    (tmp_path / "nights" / "latest").symlink_to("monday")
+    with served(tmp_path / "runs") as server:
+        links = re.findall(r'class="name"><a href="([^"]*)"', server.get("/?text=held+twice").text)
+        assert links == ["nights/monday/runs/deep-3/", "runs/manual/"]
+        assert server.get(f"/{links[0]}").status == 200
+        assert "1 of 1 runs" in server.get("/failures/").text, "nightly runs are counted from their journals"
+        server.post("/nights/monday/small/deep-3/comments", {"text": "shrunk"})
+    assert read_comments(tmp_path / "nights" / "monday" / "small" / "deep-3")
 
 
 def test_a_failure_has_a_page(with_nights: Served) -> None:
     listed = with_nights.get("/failures/").text
     assert FAILURE.partition("/")[2].replace("&", "&amp;") in listed
     page = with_nights.get(f"/{FAILURE}").text
-    for told in ("last seen", "of the runs", "in nights", "seeds", "commits", 'runs/rival/">'):
-        assert told in page
+    for expected in ("last seen", "share of runs", "share of nightly runs", "seeds", "commits", 'runs/rival/">'):
+        assert expected in page
     assert with_nights.get("/failures/one?kind=nothing").status == 404
 
 
@@ -75,29 +90,28 @@ def test_two_runs_are_compared(server: Served) -> None:
     assert server.get("/compare?run=quiet&run=nobody").status == 404
 
 
-def test_a_run_as_it_goes(tmp_path: Path) -> None:
+def test_a_running_run_streams_events(tmp_path: Path) -> None:
     run = tmp_path / "now"
     run.mkdir()
     (run / "run.json").write_text("{}")
     (run / "history.jsonl").write_text("")
-    with served(tmp_path) as server, Door(run) as door:
-        assert "going on" in server.get("/").text
-        assert 'id="story"' in server.get("/runs/now/").text
-        door.enter("main")
-        door.tell({"event": "leader", "text": "n1 leads <b>term 1</b>"})
+    with served(tmp_path) as server, Door(run) as control:
+        assert ">running<" in server.get("/").text
+        assert 'id="events"' in server.get("/runs/now/").text
+        control.enter("main")
+        control.tell({"event": "leader", "text": "n1 leads <b>term 1</b>"})
         connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)
         connection.request("GET", "/runs/now/events")
-        answer = connection.getresponse()
-        assert answer.headers["content-type"].startswith("text/event-stream")
-        told = [json.loads(line[6:]) for _ in range(6) if (line := answer.readline()).startswith(b"data: ")]
-        assert [event["text"] for event in told] == ["main", "main", "n1 leads <b>term 1</b>"]
-        door.tell({"event": "note", "text": "later"})
-        assert b"later" in answer.readline()
+        response = connection.getresponse()
+        assert response.headers["content-type"].startswith("text/event-stream")
+        events = [json.loads(line[6:]) for _ in range(6) if (line := response.readline()).startswith(b"data: ")]
+        assert [event["text"] for event in events] == ["main", "main", "n1 leads <b>term 1</b>"]
+        control.tell({"event": "note", "text": "later"})
+        assert b"later" in response.readline()
         connection.close()
 
 
-def test_a_run_that_nobody_writes_is_over(tmp_path: Path) -> None:
-    """As one that was killed: its page is its report, as far as it goes."""
+def test_a_killed_run_shows_a_partial_report(tmp_path: Path) -> None:
     run = tmp_path / "killed"
     run.mkdir()
     for file in ("run.json", "history.jsonl"):

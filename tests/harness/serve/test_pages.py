@@ -1,4 +1,4 @@
-"""What the pages say, without a browser."""
+"""The run list and run pages, tested without a browser."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def listed(page: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("asked", "found"),
+    ("query", "found"),
     [
         ("", ["twice", "rival", "quiet", "stale"]),
         ("text=stale+read", ["rival", "stale"]),
@@ -30,12 +30,12 @@ def listed(page: str) -> list[str]:
         ("text=%27+OR+1%3D1", []),
     ],
 )
-def test_the_filters_stand_in_the_address(server: Served, asked: str, found: list[str]) -> None:
-    assert listed(server.get(f"/?{asked}").text) == found
-    assert listed(server.get(f"/?{asked}&part=0").text) == found
+def test_filters_come_from_the_url(server: Served, query: str, found: list[str]) -> None:
+    assert listed(server.get(f"/?{query}").text) == found
+    assert listed(server.get(f"/?{query}&part=0").text) == found
 
 
-def test_older_runs_come_later(tmp_path: Path) -> None:
+def test_pagination(tmp_path: Path) -> None:
     for number in range(230):
         write(tmp_path, f"r{number:03}", 1, [])
     with served(tmp_path) as server:
@@ -52,15 +52,15 @@ def test_no_runs_yet(tmp_path: Path) -> None:
 
 
 def test_comments(server: Served, runs: Path) -> None:
-    said = {"text": "n3 <led>\nthen", "by": "Ann", "t": "61.70-61.82", "op": "9947"}
-    assert server.post("/runs/rival/comments", said).headers["location"] == "./"
+    form = {"text": "n3 <led>\nthen", "by": "Ann", "t": "61.70-61.82", "op": "9947"}
+    assert server.post("/runs/rival/comments", form).headers["location"] == "./"
     page = server.get("/runs/rival/").text
     assert "n3 &lt;led&gt;\nthen" in page
     assert 'href="#t=61.7-61.82&amp;op=9947"' in page
     for wrong in ({"text": " "}, {"text": "a", "t": "soon"}, {"text": "a", "op": "-1"}, {"text": "a" * 10_001}, {}):
         assert server.post("/runs/rival/comments", wrong).status == 400
-    assert server.ask("POST", "/runs/rival/comments", b"text=%ff", {}).status == 400
-    assert server.ask("POST", "/runs/rival/comments", b"text=" + b"a" * 300_000, {}).status == 400
+    assert server.request("POST", "/runs/rival/comments", b"text=%ff", {}).status == 400
+    assert server.request("POST", "/runs/rival/comments", b"text=" + b"a" * 300_000, {}).status == 400
     assert len(read_comments(runs / "rival")) == 1
 
 
@@ -80,7 +80,7 @@ def test_users_text_stays_text(tmp_path: Path) -> None:
             assert re.findall(r"<(?:script|img)(?! src=\"(?:\.\./)*static/)", page.text) == [], path
 
 
-def test_the_newest_run_has_a_name_that_stays(server: Served) -> None:
+def test_latest_redirects_to_a_permanent_url(server: Served) -> None:
     assert server.get("/runs/latest/").status == 302
     assert server.get("/runs/quiet").headers["location"] == "quiet/"
     assert server.get("/runs/quiet/").status == 200

@@ -1,4 +1,4 @@
-"""Where the server listens, what it says about that, and how it ends."""
+"""Server startup, the printed URL, and shutdown."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def test_it_serves_until_ctrl_c(runs: Path) -> None:
         assert server.stdout is not None
         url = server.stdout.readline().split()[0]
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/", url)
-        with urllib.request.urlopen(url, timeout=60) as answer:
-            assert b"rival" in answer.read()
+        with urllib.request.urlopen(url, timeout=60) as response:
+            assert b"rival" in response.read()
         server.send_signal(signal.SIGINT)
         assert server.wait(60) == 0
 
@@ -40,16 +40,16 @@ def test_it_serves_until_ctrl_c(runs: Path) -> None:
         (False, None, r"http://127\.0\.0\.1:\d+/\?token=[\w-]{32}"),
     ],
 )
-def test_a_token_is_made_up_where_others_can_ask(
+def test_a_token_is_generated_for_remote_access(
     runs: Path, loopback: bool, token: str | None, link: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It listens on this machine alone, and only takes that for another address."""
-    said: list[str] = []
+    """The server still listens on loopback; only the detection is patched."""
+    output: list[str] = []
     monkeypatch.setattr(start, "is_loopback", lambda listening: loopback)
     monkeypatch.setattr(uvicorn.Server, "run", lambda server, sockets: None)
     with start.listen("127.0.0.1", 0) as listening:
-        start.serve(listening, Shelf(runs, runs), host="127.0.0.1", names=(), token=token, say=said.append)
-    assert re.fullmatch(link, said[0].split()[0])
+        start.serve(listening, Shelf(runs, runs), host="127.0.0.1", names=(), token=token, echo=output.append)
+    assert re.fullmatch(link, output[0].split()[0])
 
 
 def test_a_link_that_a_browser_can_open(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -59,7 +59,7 @@ def test_a_link_that_a_browser_can_open(monkeypatch: pytest.MonkeyPatch) -> None
     assert start.link("raft.example", 80, None) == "http://raft.example:80/"
 
 
-def test_what_is_not_possible_is_one_sentence(runs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_startup_errors_are_one_line(runs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
         for arguments in (["--port", port, "--results", str(runs)], ["--results", str(runs / "none")], ["--port", "x"]):

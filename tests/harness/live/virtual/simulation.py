@@ -1,4 +1,4 @@
-"""The simulation's own process, as the session speaks to it, without a door."""
+"""Drives the simulator process directly, without a control socket."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from raftstorm.results.store import RunFolder
 
 
 class Player:
-    """`events`: what happened, but for the status."""
+    """A connection to the simulator process, which collects all events except `status`."""
 
     def __init__(self, connection: socket.socket, lines: BinaryIO, pid: int) -> None:
         self.pid = pid
@@ -27,12 +27,11 @@ class Player:
         self._lines = lines
 
     def send(self, what: Any) -> dict[str, Any]:
-        """The answer."""
         self._connection.sendall(msgspec.json.encode(what) + b"\n")
-        return self.heard()
+        return self.receive()
 
-    def heard(self) -> dict[str, Any]:
-        """The next answer."""
+    def receive(self) -> dict[str, Any]:
+        """Returns the next response."""
         while line := self._lines.readline():
             message = msgspec.json.decode(line)
             if "event" not in message:
@@ -41,14 +40,13 @@ class Player:
                 self.events.append(message)
         raise EOFError
 
-    def say(self, words: str) -> str:
-        """What it says to people, or what was wrong."""
-        answer = self.send(words.split())
-        return answer.get("text") or answer["error"]
+    def execute(self, words: str) -> str:
+        """Executes a command and returns its text or error."""
+        response = self.send(words.split())
+        return response.get("text") or response["error"]
 
     def digest(self) -> str:
-        """Of the state and of all that has happened."""
-        return self.say("digest")
+        return self.execute("digest")
 
 
 @contextmanager

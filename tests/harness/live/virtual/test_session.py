@@ -1,4 +1,4 @@
-"""A whole session by lines: judged and stored like any simulated run, written as a schedule, and opened again."""
+"""Scripted live runs in the simulator are checked, stored, exported and reopened."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.command import command
 from tests.harness.live.virtual.test_travel import descendants, wait_gone
 
 SMALL = ("--cluster", "sim", "--nodes", "3")
-SAID = """
+SCRIPT = """
 run 1s
 kill leader --for 2s     # the first leader
 run until leader changes
@@ -34,35 +34,35 @@ run 4s
 """
 
 
-def live(tmp_path: Path, said: str, *options: str) -> subprocess.CompletedProcess[str]:
+def live(tmp_path: Path, script: str, *options: str) -> subprocess.CompletedProcess[str]:
     """A session, with these lines as its input."""
     started = [sys.executable, "-m", "raftstorm", "live", *options, "--results", str(tmp_path)]
-    return subprocess.run(started, input=said, capture_output=True, text=True, timeout=300, cwd=tmp_path)
+    return subprocess.run(started, input=script, capture_output=True, text=True, timeout=300, cwd=tmp_path)
 
 
 @pytest.fixture(scope="module")
 def stored(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
     """The results of a session named `first`, and what it printed."""
     results = tmp_path_factory.mktemp("results")
-    done = live(results, SAID, *SMALL, "--seed", "3", "--name", "first", "--rate", "20")
+    done = live(results, SCRIPT, *SMALL, "--seed", "3", "--name", "first", "--rate", "20")
     assert done.returncode in (0, 2), done.stderr
     return results, done.stdout
 
 
-def test_lines_are_answered_and_the_run_is_judged(stored: tuple[Path, str]) -> None:
+def test_a_script_is_executed_and_checked(stored: tuple[Path, str]) -> None:
     results, printed = stored
-    answers = re.findall(r"^> (.*)\n((?:(?!>).*\n)*)", printed, re.MULTILINE)
-    assert [words for words, _ in answers] == [*SAID.strip().splitlines(), "stop"]
-    assert "killed, pid 1 is gone (h1, for 2 s)" in answers[1][1]
-    assert "leads term 2" in answers[2][1]
-    assert "started again" in answers[5][1]
+    responses = re.findall(r"^> (.*)\n((?:(?!>).*\n)*)", printed, re.MULTILINE)
+    assert [words for words, _ in responses] == [*SCRIPT.strip().splitlines(), "stop"]
+    assert "killed, pid 1 (h1, for 2 s)" in responses[1][1]
+    assert "leads term 2" in responses[2][1]
+    assert "restarted" in responses[5][1]
     run = RunFolder(results / "first")
     assert run.verdict() is not None
     assert [phase["name"] for phase in run.run()["phases"]][:2] == ["waiting for a leader", "main"]
 
 
 def faults(folder: Path) -> list[tuple[int, str, object]]:
-    """When, what, and whom it hit."""
+    """Returns the time, kind and targets of each fault."""
     events = [json.loads(line) for line in (folder / "history.jsonl").read_text().splitlines()]
     return sorted(
         (event["time"], event["f"], event["value"].get("targets"))
@@ -73,19 +73,19 @@ def faults(folder: Path) -> list[tuple[int, str, object]]:
 
 def test_its_schedule_plays_it_again(stored: tuple[Path, str], monkeypatch: pytest.MonkeyPatch) -> None:
     results, _ = stored
-    story = results / "story.toml"
-    assert command("schedule", "first", "--out", str(story), "--results", str(results)) == 0
-    told = re.search(r"^# raftstorm (run .*)$", story.read_text(), re.MULTILINE)
-    assert told is not None
+    schedule = results / "story.toml"
+    assert command("schedule", "first", "--out", str(schedule), "--results", str(results)) == 0
+    recorded = re.search(r"^# raftstorm (run .*)$", schedule.read_text(), re.MULTILINE)
+    assert recorded is not None
     monkeypatch.chdir(results)
-    assert command(*told[1].split(), "--name", "again", "--results", str(results)) in (0, 2)
+    assert command(*recorded[1].split(), "--name", "again", "--results", str(results)) in (0, 2)
     assert faults(results / "again") == faults(results / "first")
 
 
 def test_it_opens_again_where_it_was_stopped_and_is_the_same_run(stored: tuple[Path, str]) -> None:
     results, _ = stored
     opened = live(results, "stop", "first", "--name", "opened")
-    assert "time stands still: nothing contradicts itself in this run" in opened.stdout, opened.stderr
+    assert "paused; this run has no anomalies" in opened.stdout, opened.stderr
     first, again = (RunFolder(results / name).run()["simulation"] for name in ("first", "opened"))
     assert again["digest"] == first["digest"]
     assert again["by_hand"] == first["by_hand"]
@@ -94,17 +94,17 @@ def test_it_opens_again_where_it_was_stopped_and_is_the_same_run(stored: tuple[P
 def test_a_run_that_failed_opens_just_before_its_contradiction(tmp_path: Path) -> None:
     simulated = ["--cluster", "sim", "--seed", "2", "--rate", "30", "--name", "failed"]
     assert command("run", *simulated, "--bug", "forget-vote", "--results", str(tmp_path)) == 1
-    said = "look\nrun until finding\nback 200ms\nrun 1s\n"
-    opened = live(tmp_path, said, "failed", "--name", "opened")
+    script = "look\nrun until finding\nback 200ms\nrun 1s\n"
+    opened = live(tmp_path, script, "failed", "--name", "opened")
     assert opened.returncode == 1, opened.stderr
     why = "n3 starts again in term 1 with no vote, though it has voted for n2 there: "
     why += "a node keeps its vote across restarts (Raft paper, figure 2)"
-    first, *answers = re.split(r"^> .*\n", opened.stdout, flags=re.MULTILINE)
-    assert first.endswith(f"time stands still just before this: {why}\n")
-    assert all(why in answer for answer in (answers[1], answers[3]))
-    told, again = (RunFolder(tmp_path / name).run()["simulation"] for name in ("failed", "opened"))
-    assert again["findings"] == told["findings"]
-    assert again["digest"] == told["digest"]
+    first, *responses = re.split(r"^> .*\n", opened.stdout, flags=re.MULTILINE)
+    assert first.endswith(f"paused just before: {why}\n")
+    assert all(why in response for response in (responses[1], responses[3]))
+    recorded, again = (RunFolder(tmp_path / name).run()["simulation"] for name in ("failed", "opened"))
+    assert again["findings"] == recorded["findings"]
+    assert again["digest"] == recorded["digest"]
 
 
 @pytest.mark.parametrize(
@@ -121,11 +121,18 @@ def test_what_cannot_be_opened_is_refused(
     assert [path.name for path in tmp_path.iterdir()] == ["real"]
 
 
+def test_an_election_is_reported_once(tmp_path: Path) -> None:
+    script = "run 1s\nkill leader --hold\nrun until leader changes\nundo\nrun 1s\n"
+    output = live(tmp_path, script, *SMALL, "--seed", "1").stdout
+    (report,) = re.findall(r"leads term 2(?!;)(.*)", output)
+    assert re.fullmatch(r", \d{3} ms after the kill", report)
+
+
 def test_ctrl_c_ends_it_in_order(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        assert "time stands still" in process.stdout.readline()
+        assert "paused at" in process.stdout.readline()
         process.send_signal(signal.SIGINT)
         assert "> stop\n" in process.stdout
         assert "Report: " in process.stdout.read()
@@ -145,7 +152,7 @@ def test_ctrl_c_ends_it_in_order_and_at_once_while_time_goes_on(tmp_path: Path) 
     assert decode((tmp_path / "it" / "history.jsonl").read_bytes()).events[-1].time < 60e9
 
 
-def test_drawn_faults_that_are_kept_away_leave_no_trace(tmp_path: Path) -> None:
+def test_disabled_random_faults_are_not_recorded(tmp_path: Path) -> None:
     options = [*SMALL, "--seed", "1", "--rate", "20", "--nemesis", "partition", "--name", "calm"]
     live(tmp_path, "heal\nrun 10s\n", *options)
     assert '"fault":' not in (tmp_path / "calm" / "history.jsonl").read_text()
@@ -156,7 +163,7 @@ def test_somebody_may_end_it_from_another_terminal(tmp_path: Path, capsys: pytes
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        assert "time stands still" in process.stdout.readline()
+        assert "paused at" in process.stdout.readline()
         command("do", "run", "until", "commit", "--results", str(tmp_path))
         assert "has committed entry 2" in capsys.readouterr().out
         assert command("do", "stop", "--results", str(tmp_path)) == 2
@@ -178,14 +185,14 @@ def test_nothing_is_left_of_a_session_that_is_killed_and_it_opens_again(tmp_path
         os.kill(pid, signal.SIGKILL)
         session.wait()
         wait_gone(below)
-    session._said.close()
+    session._output.close()
     opened = live(tmp_path, "look\n", session.folder.name, "--name", "opened")
-    assert "time stands still where the session was killed" in opened.stdout, opened.stderr
+    assert "paused where the run was killed" in opened.stdout, opened.stderr
     assert seen["text"] in opened.stdout
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, CannotRun])
-def test_a_session_that_nobody_can_come_to_is_ended(
+def test_a_run_is_stopped_if_connecting_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: type[BaseException]
 ) -> None:
     interrupted: list[Session] = []
@@ -196,7 +203,7 @@ def test_a_session_that_nobody_can_come_to_is_ended(
     def interrupt(session: Session) -> None:
         session._process.kill()
         session.wait()
-        session._said.close()
+        session._output.close()
         interrupted.append(session)
 
     monkeypatch.setattr(Session, "visitor", visitor)

@@ -1,4 +1,4 @@
-"""Time stands still, goes on as far as it is told, and goes back to the very same state."""
+"""Pausing, advancing and rewinding a simulation to exactly the same state."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from raftstorm.harness.live.virtual import past
 from tests.harness.live.virtual.simulation import player
 
-SAID = (
+COMMANDS = (
     "run 1s",
     "kill leader --for 2s",
     "run until leader changes",
@@ -29,83 +29,80 @@ SAID = (
 )
 
 
-def test_back_returns_to_the_same_state_and_what_is_said_again_does_the_same(tmp_path: Path) -> None:
+def test_rewinding_and_repeating_is_deterministic(tmp_path: Path) -> None:
     with player(tmp_path) as simulation:
         seen = [simulation.digest()]
-        answers = []
-        for words in SAID:
-            answers.append(simulation.say(words))
+        responses = []
+        for words in COMMANDS:
+            responses.append(simulation.execute(words))
             seen.append(simulation.digest())
-        assert answers[-3] == "No fault is in force."
-        for before in reversed([digest for digest, words in zip(seen, SAID, strict=False) if words != "undo"]):
-            assert simulation.say("back").startswith("it is ")
+        assert responses[-3] == "No fault is active."
+        for before in reversed([digest for digest, words in zip(seen, COMMANDS, strict=False) if words != "undo"]):
+            assert simulation.execute("back").startswith("rewound to ")
             assert simulation.digest() == before
-        assert [simulation.say(words) for words in SAID] == answers
+        assert [simulation.execute(words) for words in COMMANDS] == responses
         assert simulation.digest() == seen[-1]
 
 
-def test_back_by_a_time_keeps_what_was_said_before(tmp_path: Path) -> None:
+def test_rewinding_by_time_keeps_earlier_commands(tmp_path: Path) -> None:
     with player(tmp_path) as simulation:
-        simulation.say("run 2s")
-        simulation.say("kill leader --hold")
-        simulation.say("run 1s")
+        simulation.execute("run 2s")
+        simulation.execute("kill leader --hold")
+        simulation.execute("run 1s")
         killed = simulation.digest()
-        simulation.say("run 30s")
-        simulation.say("heal")
-        simulation.say("run 10s")
+        simulation.execute("run 30s")
+        simulation.execute("heal")
+        simulation.execute("run 10s")
         now_s = simulation.send(["status"])["at_s"]
-        simulation.say(f"back {now_s - 3.55}s")
+        simulation.execute(f"back {now_s - 3.55}s")
         assert simulation.send(["status"])["at_s"] == pytest.approx(3.55, abs=0.001)
-        assert "down" in simulation.say("look")
-        simulation.say("back")
-        simulation.say("run 1s")
+        assert "down" in simulation.execute("look")
+        simulation.execute("back")
+        simulation.execute("run 1s")
         assert simulation.digest() == killed
-        simulation.say(f"back {simulation.send(['status'])['at_s']}s")
-        assert simulation.say("status") == "0.000 s: waiting for a leader"
-        assert (
-            simulation.say("kill leader")
-            == "'kill' means nothing here: faults and more can be had once somebody leads."
-        )
-        simulation.say("run until leader changes")
-        assert simulation.say("status").endswith(" s: waiting for a leader")
+        simulation.execute(f"back {simulation.send(['status'])['at_s']}s")
+        assert simulation.execute("status") == "0.000 s: waiting for a leader"
+        assert simulation.execute("kill leader") == "'kill' is not available before the first leader is elected."
+        simulation.execute("run until leader changes")
+        assert simulation.execute("status").endswith(" s: waiting for a leader")
 
 
-def test_what_cannot_be_done_leaves_no_trace(tmp_path: Path) -> None:
+def test_refused_commands_change_nothing(tmp_path: Path) -> None:
     with player(tmp_path) as simulation:
-        simulation.say("run 1s")
+        simulation.execute("run 1s")
         before = simulation.digest()
         wrong = {
-            "undo": "No fault is in force.",
-            "undo 3": "No fault is in force.",
-            "kill ledaer": "'ledaer' means nothing here: did you mean 'leader'?",
-            "rnu 5s": "'rnu' means nothing here: did you mean 'run'?",
-            "run": "run takes a time, or what to wait for: run 5s; run until leader changes, answer, commit, message, "
+            "undo": "No fault is active.",
+            "undo 3": "No fault is active.",
+            "kill ledaer": "Unknown argument 'ledaer': did you mean 'leader'?",
+            "rnu 5s": "Unknown command 'rnu': did you mean 'run'?",
+            "run": "run takes a duration or a condition: run 5s; run until leader changes, answer, commit, message, "
             "finding.",
-            "run 1y": "'1y' is no time: write 5s, 100ms or 2m.",
+            "run 1y": "'1y' is not a duration such as 5s, 100ms or 2m.",
             "run 2h": "run takes up to 600 s at once.",
-            "run until leadr changes": "'leadr changes' means nothing here: did you mean 'leader changes'?",
-            "back 1m": "back takes up to 2.05 s, or nothing: to just before the last command.",
+            "run until leadr changes": "Unknown argument 'leadr changes': did you mean 'leader changes'?",
+            "back 1m": "back takes up to 2.05 s, or no argument to take back the last command.",
             "hold 999999": "No message 999999 is on its way: `messages` lists those that are.",
-            "drop it": "drop takes the number of a message, or several: `messages` lists them.",
-            "look n9": "'n9' means nothing here: did you mean 'n5'?",
-            "": "What is to happen? There are: run, step, back",
+            "drop it": "drop takes one or more message numbers: `messages` lists them.",
+            "look n9": "Unknown argument 'n9': did you mean 'n5'?",
+            "": "No command was given",
         }
         for words, sentence in wrong.items():
-            assert simulation.say(words).startswith(sentence), words
+            assert simulation.execute(words).startswith(sentence), words
             assert simulation.digest() == before
 
 
-def test_a_run_that_has_ended_can_be_looked_at_and_gone_back_from(tmp_path: Path) -> None:
+def test_an_ended_run_can_be_inspected_and_rewound(tmp_path: Path) -> None:
     with player(tmp_path, time_limit=5) as simulation:
-        assert simulation.say("run 60s") == "the run has ended: go back, or stop"
-        assert simulation.say("run 1s") == "Time has come to its end here: go back, or stop."
-        assert "n5" in simulation.say("look")
-        simulation.say("back")
+        assert simulation.execute("run 60s") == "the run has ended: use back or stop"
+        assert simulation.execute("run 1s") == "The run has ended: use back or stop."
+        assert "n5" in simulation.execute("look")
+        simulation.execute("back")
         assert simulation.send(["status"])["at_s"] < 2
 
 
 def descendants(pid: int) -> list[int]:
-    """One below the other."""
+    """Returns the chain of child processes."""
     found = []
     while children := Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
         assert len(children) == 1
@@ -115,7 +112,7 @@ def descendants(pid: int) -> list[int]:
 
 
 def gone(pid: int) -> bool:
-    """Nobody may have waited for it yet."""
+    """Counts zombies as gone."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
     except OSError:
@@ -136,7 +133,7 @@ def test_there_are_never_more_copies_than_stated(monkeypatch: pytest.MonkeyPatch
     remembered, made = past.Past(), []
     while remembered.due < past.NEVER:
         made.append(remembered.due)
-        assert remembered.remember((), remembered.due, 0) is None
+        assert remembered.take((), remembered.due, 0) is None
     remembered._file.close()
     assert len(made) == past.MOST_COPIES
     assert made[1] == past.EVENTS
@@ -144,16 +141,16 @@ def test_there_are_never_more_copies_than_stated(monkeypatch: pytest.MonkeyPatch
 
 
 def test_a_copy_that_is_killed_takes_the_later_ones_with_it(tmp_path: Path) -> None:
-    """And the simulation goes on from an earlier one; with the first process, nothing is left."""
+    """An earlier checkpoint takes over. Killing the first process leaves nothing behind."""
     with player(tmp_path, rate=60) as simulation:
         for which in (1, 0):
-            simulation.say("run 8s")
+            simulation.execute("run 8s")
             copies = descendants(simulation.pid)
             os.kill(copies[which], signal.SIGKILL)
             wait_gone(copies[which:])
-            assert "ended (-9): it is " in simulation.heard()["error"]  # an earlier copy has taken over
-            assert "n5" in simulation.say("look")
-        simulation.say("run 8s")
+            assert "exited (-9); rewound to " in simulation.receive()["error"]  # an earlier copy has taken over
+            assert "n5" in simulation.execute("look")
+        simulation.execute("run 8s")
         copies = descendants(simulation.pid)
         assert copies
         os.kill(simulation.pid, signal.SIGKILL)

@@ -92,13 +92,13 @@ def test_nightly_resolves_the_command_against_its_file() -> None:
 
 def test_time_travel_replays_requests_into_a_new_process(tmp_path: Path) -> None:
     with player(tmp_path, node_command=adapter(), nodes=3, rate=100) as session:
-        session.say("run 4s")
+        session.execute("run 4s")
         before = session.digest()
-        session.say("run 1s")
+        session.execute("run 1s")
         after = session.digest()
-        session.say("back")
+        session.execute("back")
         assert session.digest() == before != after
-        session.say("run 1s")
+        session.execute("run 1s")
         assert session.digest() == after
 
 

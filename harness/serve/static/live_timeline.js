@@ -1,8 +1,8 @@
-// The timeline of a run that is going on: what its door tells from second to second, in the tracks that reports have.
+// The timeline of a run in progress, built from its status events with the same tracks as a report.
 "use strict";
-function Course(frame) {
-  const us = (at_s) => at_s * 1e6, HEARD_OF = us(3), MINUTE = us(60);
-  const KINDS = ["partition", "kill", "pause", "clock"];  // they have the colours that they have in reports
+function LiveTimeline(frame) {
+  const us = (at_s) => at_s * 1e6, MAX_GAP = us(3), MINUTE = us(60);
+  const KINDS = ["partition", "kill", "pause", "clock"];  // same colours as in reports
   const axis = TimeAxis(0, MINUTE, 1e6);
   let latest = 0, seconds = new Map(), faults = new Map(), roles = [], nodes = new Map();
   const timeline = Timeline(frame, axis, [], {
@@ -14,13 +14,13 @@ function Course(frame) {
     return `kind-${KINDS.includes(kind) ? KINDS.indexOf(kind) : 4 + Math.max(others.indexOf(kind), 0) % 4}`;
   }
 
-  // What a node is lasts from one answer to the next. Whoever looked elsewhere meanwhile has not heard of it.
-  function remember({ name, role, term }, place, at) {
-    const last = nodes.get(name), heard = last && at - last[2] < HEARD_OF;
-    if (heard) last[2] = at;
+  // Extends a node's role up to this status, unless events were missed while the tab was hidden.
+  function remember({ name, role, term }, row, at) {
+    const last = nodes.get(name), contiguous = last && at - last[2] < MAX_GAP;
+    if (contiguous) last[2] = at;
     if (role === null) nodes.delete(name);
-    else if (!heard || last[3] !== role || last[4] !== term) {
-      const span = [place, at, at, role, term];
+    else if (!contiguous || last[3] !== role || last[4] !== term) {
+      const span = [row, at, at, role, term];
       roles.push(span);
       nodes.set(name, span);
     }
@@ -32,21 +32,21 @@ function Course(frame) {
     return [
       Tracks.spans("faults", [...faults.values()]),
       Tracks.nodes(names, roles),
-      Tracks.curves("ops/s", [line("served", "valid", (one) => one.ok), line("not served", "invalid", (one) => one.failed)], (value) => `${value}`),
-      Tracks.curves("latency", [line("half within", "p50", (one) => one.p50_ms), line("99 of 100 within", "p99", (one) => one.p99_ms)], (ms) => Raftstorm.duration(ms * 1000)),
+      Tracks.curves("ops/s", [line("ok", "valid", (one) => one.ok), line("failed", "invalid", (one) => one.failed)], (value) => `${value}`),
+      Tracks.curves("latency", [line("p50", "p50", (one) => one.p50_ms), line("p99", "p99", (one) => one.p99_ms)], (ms) => Raftstorm.duration(ms * 1000)),
     ];
   }
 
   return {
     // `now`: the status of docs/reference/control-protocol.md.
-    goOn(now) {
+    update(now) {
       const at = us(now.at_s);
-      if (at < latest) { seconds = new Map(); faults = new Map(); roles = []; nodes = new Map(); }  // somebody went back
+      if (at < latest) { seconds = new Map(); faults = new Map(); roles = []; nodes = new Map(); }  // the simulation was rewound
       latest = at;
       for (const one of now.seconds) seconds.set(Math.floor(one.at_s), one);
       for (const { fault, kind, text, since_s } of now.faults) faults.set(fault, { kind, from: us(since_s), to: at, names: [text, kind] });
       for (const fault of faults.values()) fault.tone = tone(fault.kind);
-      now.nodes.forEach((node, place) => remember(node, place, at));
+      now.nodes.forEach((node, row) => remember(node, row, at));
       timeline.replace(tracks(now.nodes.map((node) => node.name)));
       axis.grow(at);
     },

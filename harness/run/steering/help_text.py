@@ -1,0 +1,43 @@
+"""The response to `help`. Even with the simulator's commands, it fits the live screen at 80x24."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from raftstorm.harness.errors import BadInput
+
+HELP_COMMANDS: Final = ("help", "?")
+COMMANDS: Final = """\
+kill leader --for 5s    inject a fault: 30 s by default, or --hold
+pause n2 follower-1     targets are node names or roles
+isolate leader          cut nodes off from all others; one link: cut n1 n2
+partition n1 / n2 n3    split the nodes into groups
+clock n3 -30s           shift a clock
+delay n1 n2 100ms       slow down a link
+undo [ID], heal, again  end one fault, end all, repeat the last
+load 500|0|max          set the operations per second
+status, note TEXT       show the cluster, add a note to the report
+help faults, help KIND  list the fault kinds, or one kind's variants
+stop                    heal, check the history, write the report"""
+SIMULATOR_COMMANDS: Final = """\
+In the simulator:
+run 5s, step            advance by a duration, or by one message
+run until CONDITION     answer, commit, finding, leader changes, message
+back [2s]               take back the last command, or rewind
+look [NODE], messages   show node states, or the messages in flight
+hold|drop|deliver ID    intercept a message
+ask NODE write x 5      send your own request"""
+
+
+def help_text(arguments: Sequence[str], variants: Mapping[str, Iterable[str]], *, simulated: bool) -> str:
+    """Lists the commands, the run's fault kinds, or the variants of one kind. Raises BadInput for an unknown topic."""
+    commands = f"{COMMANDS}\n{SIMULATOR_COMMANDS}" if simulated else COMMANDS
+    topic = " ".join(arguments)
+    if topic == "faults":
+        return f"fault kinds: {', '.join(variants)}"
+    if topic in variants:
+        return f"{topic} variants: {', '.join(variants[topic])}"
+    if lines := [line for line in commands.splitlines() if topic in line]:
+        return "\n".join(lines)
+    raise BadInput(f"There is no help on {topic!r}: `help` lists the commands.")
