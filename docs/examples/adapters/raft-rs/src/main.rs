@@ -160,6 +160,8 @@ fn start(request: &Value) -> Node {
 /// Passes a request to the library. An error means that the request had no effect.
 fn step(node: &mut Node, request: &Value) -> raft::Result<()> {
     match request["type"].as_str().unwrap() {
+        // The library panics if it campaigns while a received snapshot is still being synced.
+        "tick" if node.raft.raft_log.applied < node.store().snapshot.get_metadata().index => {}
         "tick" => {
             // The library would draw this from an unseeded RNG.
             node.raft.set_randomized_election_timeout(int(&request["election_timeout"]) as usize);
