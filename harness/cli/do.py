@@ -54,7 +54,7 @@ def _show(message: dict[str, Any], as_json: bool) -> None:
     if as_json:
         echo_json({name: value for name, value in message.items() if name != "id"})
     else:
-        echo(message["text"])
+        echo(message.get("summary") or message["text"])
 
 
 def follow(client: Visitor, as_json: bool = False) -> dict[str, Any] | None:
