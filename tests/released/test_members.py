@@ -20,8 +20,8 @@ OPTIONAL_HISTORY_FIELDS = ("node", "error", "log_index", "min_index", "session",
 """History fields that the register checkers do not need."""
 REQUIRED_FIELDS = {
     "run_seconds": "did not finish",
-    "simulation": "what the simulator saw",
-    "options": "not hold the options",
+    "simulation": "the simulator's results",
+    "options": "does not contain the options",
 }
 """Fields of run.json that a valid verdict requires, and the message when each is missing."""
 
