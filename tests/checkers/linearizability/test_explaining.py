@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from benchmarks.check_explaining import KINDS, spoilt
+from benchmarks.check_explaining import KINDS, corrupt_read
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability import check_register
 from raftstorm.checkers.linearizability.tries import Looks, Tries
@@ -35,7 +35,7 @@ def test_counterexamples_are_minimal_on_many_seeds(kind: str) -> None:
 
 
 def contradiction(kind: str, operations: int, seed: int) -> Sequence[int]:
-    history = spoilt(KINDS[kind](operations, seed), random.Random(seed))
+    history = corrupt_read(KINDS[kind](operations, seed), random.Random(seed))
     initial = "" if kind == "texts" else None
     result = check_register(history.operations, initial)
     if result.verdict is Verdict.VALID:
