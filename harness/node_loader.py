@@ -71,7 +71,7 @@ def check(experiment: Experiment) -> None:
 
         quiet = Experiment(cluster="sim", seed=0, nodes=3, workload=("register",), nemesis=(), time_limit=1.0)
         try:
-            simulate(create_plan(quiet), witness=Coverage())
+            simulate(create_plan(quiet), observer=Coverage())
         except BadInput:
             raise
         except Exception as error:

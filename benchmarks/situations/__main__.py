@@ -14,7 +14,7 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
-from benchmarks.situations.onlooker import met
+from benchmarks.situations.observer import met
 from benchmarks.situations.rules import RULES
 
 

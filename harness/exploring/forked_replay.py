@@ -24,7 +24,7 @@ from raftstorm.harness.nemesis.commands import Command
 from raftstorm.harness.nemesis.schedule import Timed, turned
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.driver.coordinator import Coordinator
-from raftstorm.harness.simulation.copies import fork
+from raftstorm.harness.simulation.forking import fork
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
 from raftstorm.harness.world.streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld

@@ -130,7 +130,7 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
     from raftstorm.harness.simulation.simulate import simulate
 
     coverage = Coverage() if trial.coverage else None
-    simulated = simulate(create_plan(trial.experiment, trial.script), witness=coverage)
+    simulated = simulate(create_plan(trial.experiment, trial.script), observer=coverage)
     history = decode(b"".join(simulated.history))
     results = judge_simulated(simulated, history)
     verdict = merge(result.verdict for result in results)

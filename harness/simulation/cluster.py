@@ -25,8 +25,8 @@ from raftstorm.harness.simulation.interface import (
 )
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.simulation.network import Network
+from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.simulation.safety import Safety
-from raftstorm.harness.simulation.witness import Witness
 from raftstorm.harness.system import Status
 from raftstorm.harness.systems.raft import RaftSystem
 from raftstorm.harness.world import World
@@ -64,7 +64,7 @@ class SimulatedCluster:
         configs: Mapping[str, NodeSettings],
         *,
         oscillators: Mapping[str, Oscillator] | None = None,
-        witness: Witness | None = None,
+        observer: Observer | None = None,
         implementation: Implementation | None = None,
     ) -> None:
         self.world = world
@@ -75,8 +75,8 @@ class SimulatedCluster:
         fastest = max((clock.rate for clock in clocks.values()), default=1.0)
         self.safety = Safety(self.implementation, world.now, world.halt, self._rafts, fastest)
         self.safety.application = self.implementation.application_checker(self.safety, next(iter(configs.values())))
-        self.witness = witness
-        self.network = Network(world, world.random("network"), self.implementation.codec, self._deliver, witness)
+        self.observer = observer
+        self.network = Network(world, world.random("network"), self.implementation.codec, self._deliver, observer)
         self.machines = {
             name: Machine(self, config, world.random(f"machine-{name}"), clocks.get(name, Oscillator()))
             for name, config in configs.items()

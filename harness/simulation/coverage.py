@@ -40,7 +40,7 @@ class Coverage:
         self._last_roles: dict[str, tuple[int, str]] = {}
         self._cluster: SimulatedCluster | None = None
 
-    def attend(self, cluster: SimulatedCluster) -> None:
+    def attach(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
@@ -52,7 +52,7 @@ class Coverage:
     def lost(self, number: int, sender: str, to: str) -> None:
         pass
 
-    def happened(self, node: str, event: str, **facts: Any) -> None:
+    def on_event(self, node: str, event: str, **facts: Any) -> None:
         assert self._cluster is not None
         if event == "role":
             current = (facts["term"], facts["role"])

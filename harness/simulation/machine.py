@@ -25,8 +25,8 @@ from raftstorm.harness.simulation.interface import (
     NodeSettings,
 )
 from raftstorm.harness.simulation.network import Network
+from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.simulation.safety import Safety, Violation
-from raftstorm.harness.simulation.witness import Witness
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 Feed = Callable[[Node, Clocks], list[Effect]]
@@ -57,7 +57,7 @@ class Oscillator:
     """The wall clock when the world begins: all machines start with the correct time."""
 
 
-class Surroundings(Protocol):
+class MachineContext(Protocol):
     """The parts of the cluster that a machine uses."""
 
     @property
@@ -68,7 +68,7 @@ class Surroundings(Protocol):
     def safety(self) -> Safety: ...
     def reply(self, machine: Machine, connection: int, response: dict[str, Any]) -> None: ...
     @property
-    def witness(self) -> Witness | None: ...
+    def observer(self) -> Observer | None: ...
     def ended(self, machine: Machine) -> None: ...
 
     @property
@@ -78,7 +78,7 @@ class Surroundings(Protocol):
 
 
 class Machine:
-    def __init__(self, context: Surroundings, config: NodeSettings, rng: Random, oscillator: Oscillator) -> None:
+    def __init__(self, context: MachineContext, config: NodeSettings, rng: Random, oscillator: Oscillator) -> None:
         self.name = config.node
         self.config = config
         self.node: Node | None = None
@@ -202,8 +202,8 @@ class Machine:
             waiting()
 
     def _notify(self, event: str, **fields: Any) -> None:
-        if self._context.witness is not None:
-            self._context.witness.happened(self.name, event, **fields)
+        if self._context.observer is not None:
+            self._context.observer.on_event(self.name, event, **fields)
 
     def clocks(self) -> Clocks:
         oscillator = self._oscillator
@@ -243,7 +243,7 @@ class Machine:
         try:
             effects = node_input(node, self.clocks())
             self._context.safety.on_step(node)
-            if self._context.witness is not None:
+            if self._context.observer is not None:
                 self._notify_state(node)
             self._execute(node, effects)
         except DiskError as error:

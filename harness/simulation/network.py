@@ -16,19 +16,19 @@ from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance
 from raftstorm.harness.simulation.interface import (
     MessageCodec,
 )
-from raftstorm.harness.simulation.witness import Witness
+from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 Deliver = Callable[[str, str, Any], None]
 
 
-class Gate(Protocol):
+class Interceptor(Protocol):
     """Lets the user intercept individual messages."""
 
-    def lets_in(self, number: int, sender: str, to: str, data: bytes) -> bool:
+    def admits(self, number: int, sender: str, to: str, data: bytes) -> bool:
         """Returns False to withhold a message, which can later be passed to `Network.arrive`."""
 
-    def meddles(self, sender: str, to: str) -> bool:
+    def interferes(self, sender: str, to: str) -> bool:
         """Whether a message between these two is held now, or was recently held or dropped."""
 
 
@@ -57,7 +57,7 @@ class Network:
     """`deliver(sender, to, message)` is called for each message that arrives."""
 
     def __init__(
-        self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, observer: Witness | None = None
+        self, world: VirtualWorld, rng: Random, codec: MessageCodec, deliver: Deliver, observer: Observer | None = None
     ) -> None:
         self._world = world
         self._rng = rng
@@ -66,7 +66,7 @@ class Network:
         self._observer = observer
         self._directions: dict[tuple[str, str], _Direction] = {}
         self._cached: tuple[object, bytes] = (None, b"")
-        self.gate: Gate | None = None
+        self.interceptor: Interceptor | None = None
         self.sent = 0
         self.dropped: dict[Link, int] = {}
         """Messages lost in cuts, by link."""
@@ -124,7 +124,7 @@ class Network:
         self._world.call_at(at, lambda: self._arrive(sender, to, number, data))
 
     def _arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
-        if self.gate is None or self.gate.lets_in(number, sender, to, data):
+        if self.interceptor is None or self.interceptor.admits(number, sender, to, data):
             self.arrive(sender, to, number, data)
 
     def arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
@@ -181,7 +181,7 @@ class Network:
 
     def is_fair(self, sender: str, to: str) -> bool:
         """Returns True if the link is neither cut, impaired nor intercepted."""
-        intercepted = self.gate is not None and self.gate.meddles(sender, to)
+        intercepted = self.interceptor is not None and self.interceptor.interferes(sender, to)
         return self.hears(sender, to) and self.direction(sender, to).hindrance is FREE and not intercepted
 
     def has_heard(self, sender: str, to: str, since: int) -> bool:

@@ -16,7 +16,7 @@ from raftstorm.harness.run.checking.completeness import HISTORY, LOG, TRACE, fil
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.script import write_script
-from raftstorm.harness.simulation.messages import MessageLog
+from raftstorm.harness.simulation.message_log import MessageLog
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Tick, simulate
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, make_folder, write_atomically
@@ -38,7 +38,7 @@ def record(
 ) -> Simulated:
     """Simulates a plan and stores the result. `command` defaults to this process's command line."""
     messages = MessageLog()
-    simulated = simulate(plan, witness=messages, tick=tick)
+    simulated = simulate(plan, observer=messages, tick=tick)
     try:
         keep(plan, folder, simulated, messages, command or shlex.join(["raftstorm", *sys.argv[1:]]))
     except StoreError as error:

@@ -44,10 +44,10 @@ from raftstorm.harness.simulation.implementations import open_implementation, re
 from raftstorm.harness.simulation.interface import (
     Implementation,
 )
-from raftstorm.harness.simulation.messages import Onlooker
+from raftstorm.harness.simulation.liveness import LivenessMonitor
+from raftstorm.harness.simulation.message_log import ClusterObserver
 from raftstorm.harness.simulation.safety import Violation
 from raftstorm.harness.simulation.themes import Theme, draw_theme
-from raftstorm.harness.simulation.watch import Watch
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
 PEACE_S: Final = 3.0
@@ -88,9 +88,11 @@ Tick = Callable[[str, int], bool]
 """A progress callback that receives the phase and the time. Returning True ends the main phase early."""
 
 
-def simulate(plan: Plan, *, witness: Onlooker | None = None, tick: Tick = lambda phase, time: False) -> Simulated:
+def simulate(
+    plan: Plan, *, observer: ClusterObserver | None = None, tick: Tick = lambda phase, time: False
+) -> Simulated:
     """Runs a plan to completion. The seed determines the result, unless `tick` ends the run early."""
-    return Simulation(plan, witness, tick).run()
+    return Simulation(plan, observer, tick).run()
 
 
 class Simulation:
@@ -102,7 +104,7 @@ class Simulation:
     def __init__(
         self,
         plan: Plan,
-        witness: Onlooker | None = None,
+        observer: ClusterObserver | None = None,
         tick: Tick = lambda phase, time: False,
         world: VirtualWorld | None = None,
         steered: bool = False,
@@ -112,12 +114,12 @@ class Simulation:
         self._steered = steered
         self._implementation = implementation or open_implementation(plan)
         try:
-            self._prepare(restrict_faults(plan, self._implementation.features), witness, world)
+            self._prepare(restrict_faults(plan, self._implementation.features), observer, world)
         except BaseException:
             self._implementation.close()
             raise
 
-    def _prepare(self, plan: Plan, witness: Onlooker | None, world: VirtualWorld | None) -> None:
+    def _prepare(self, plan: Plan, observer: ClusterObserver | None, world: VirtualWorld | None) -> None:
         experiment = plan.experiment
         assert experiment.seed is not None
         self._world = VirtualWorld(experiment.seed, forks=experiment.forks) if world is None else world
@@ -133,11 +135,11 @@ class Simulation:
         configs = swarm.configurations(rng, names, experiment.bug, theme, **experiment.node_config)
         oscillators = swarm.oscillators(rng, names, experiment.drift, theme)
         self.cluster = SimulatedCluster(
-            self._world, configs, oscillators=oscillators, witness=witness, implementation=self._implementation
+            self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
         )
         self.cluster.safety.notice = lambda broken: self._find("promise", broken.rule, broken.text, **broken.details)
-        if witness is not None:
-            witness.attend(self.cluster)
+        if observer is not None:
+            observer.attach(self.cluster)
         speed = swarm.disk_speed(rng)
         for machine in self.cluster.machines.values():
             machine.speed = machine.usual_speed = speed
@@ -178,7 +180,7 @@ class Simulation:
         world, cluster = self._world, self.cluster
         system = SimulatedSystem(cluster)
         monitor = Monitor(world, system, cluster.nodes, self._on_status, wall_base_ns=WALL_BASE_NS)
-        liveness = Watch(cluster, partial(self._find, "liveness"))
+        liveness = LivenessMonitor(cluster, partial(self._find, "liveness"))
         cluster.start()
         monitor.start()
         liveness_task = world.spawn(liveness.run(), name="watch")

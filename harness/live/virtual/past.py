@@ -16,7 +16,7 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
-from raftstorm.harness.simulation.copies import fork
+from raftstorm.harness.simulation.forking import fork
 
 EVENTS: Final = 5000
 """The initial distance between checkpoints. Replaying it takes about 0.1 s."""

@@ -13,8 +13,8 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.virtual.clock import StandingWorld
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand
 from raftstorm.harness.run.steering.controller import Steering
-from raftstorm.harness.simulation.guest import Guest
-from raftstorm.harness.simulation.post import Post
+from raftstorm.harness.simulation.in_flight import InFlightMessages
+from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.record import keep
 from raftstorm.harness.simulation.simulate import Simulation, Tick
 from raftstorm.harness.world.virtual import NS
@@ -38,9 +38,9 @@ class _Playback:
         self._pending = deque(plan.commands or ())
         self.executed: list[RecordedCommand] = []
         self.errors: list[str] = []
-        self.messages = Post()
+        self.messages = InFlightMessages()
         self.simulation = Simulation(plan, self.messages, tick, world=self._world, steered=True)
-        self._client = Guest(self.simulation.cluster, plan.workloads)
+        self._client = InteractiveClient(self.simulation.cluster, plan.workloads)
 
     def _before_event(self) -> None:
         """Executes the commands that are due.

@@ -23,8 +23,8 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.controller import STOPPING, Steering, status_answer
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
-from raftstorm.harness.simulation.guest import Guest
-from raftstorm.harness.simulation.post import Post
+from raftstorm.harness.simulation.in_flight import InFlightMessages
+from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.simulate import Simulation
 from raftstorm.harness.world.virtual import NS
 
@@ -41,9 +41,9 @@ class Player:
         self._channel = channel
         self._save = save
         self._world = StandingWorld(experiment.seed, experiment.forks, self._before_event)
-        self.post = Post()
+        self.post = InFlightMessages()
         self.simulation = Simulation(plan, self.post, world=self._world, steered=True)
-        self._client = Guest(self.simulation.cluster, plan.workloads)
+        self._client = InteractiveClient(self.simulation.cluster, plan.workloads)
         self._observer = Sight(self.simulation, self.post, self._client)
         self._stepper = Courses(self._world, self._observer, self._status, channel.has_input)
         self._checkpoints = Past()
@@ -372,8 +372,8 @@ _UNLOGGED: Final[dict[str, Callable[[Player, Sequence[str]], Answer]]] = {
     "words": Player._words,
 }
 """Commands that are not logged, because they only inspect or rewind."""
-_MESSAGE_COMMANDS: Final[dict[str, tuple[Callable[[Post, int], None], str]]] = {
-    "hold": (Post.hold, "held"),
-    "drop": (Post.drop, "dropped"),
-    "deliver": (Post.deliver, "delivered"),
+_MESSAGE_COMMANDS: Final[dict[str, tuple[Callable[[InFlightMessages, int], None], str]]] = {
+    "hold": (InFlightMessages.hold, "held"),
+    "drop": (InFlightMessages.drop, "dropped"),
+    "deliver": (InFlightMessages.deliver, "delivered"),
 }

@@ -9,9 +9,9 @@ from typing import Any, Final
 from tabulate import tabulate
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.insight import look, whom
+from raftstorm.harness.simulation.in_flight import InFlightMessages
+from raftstorm.harness.simulation.inspection import inspect_node, resolve_node
 from raftstorm.harness.simulation.machine import Machine
-from raftstorm.harness.simulation.post import Post
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulation
 from raftstorm.harness.world.virtual import NS
 
@@ -19,9 +19,12 @@ NODE: Final = ("", "role", "term", "vote", "log", "committed", "applied", "votes
 NUMBERS: Final = ("entry", "term", "log", "committed", "applied")
 
 
-def nodes(cluster: SimulatedCluster, network: Post, names: Sequence[str]) -> dict[str, Any]:
+def nodes(cluster: SimulatedCluster, network: InFlightMessages, names: Sequence[str]) -> dict[str, Any]:
     """Describes the named nodes, or all of them. A single node is shown with its log. Raises BadInput."""
-    state = [look(cluster, network, name) for name in [whom(cluster, word) for word in names] or cluster.names]
+    state = [
+        inspect_node(cluster, network, name)
+        for name in [resolve_node(cluster, word) for word in names] or cluster.names
+    ]
     text = _table([_row(each) for each in state], NODE)
     if len(names) == 1 and state[0]["role"] is not None:
         entries = [[entry["index"], entry["term"], entry["text"]] for entry in state[0]["log"]]
@@ -63,7 +66,7 @@ def _node_status(machine: Machine, now_ns: int) -> dict[str, Any]:
     }
 
 
-def messages(network: Post) -> dict[str, Any]:
+def messages(network: InFlightMessages) -> dict[str, Any]:
     """Lists the messages in flight."""
     pending = list(network.under_way.values())
     return {
@@ -75,7 +78,7 @@ def messages(network: Post) -> dict[str, Any]:
     }
 
 
-def digest(simulation: Simulation, network: Post) -> str:
+def digest(simulation: Simulation, network: InFlightMessages) -> str:
     """Hashes everything that has happened, so that two simulations can be compared."""
     hasher = blake2b(f"{simulation.cluster.world.now()}".encode(), digest_size=8)
     for machine in simulation.cluster.machines.values():

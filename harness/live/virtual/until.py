@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.harness.simulation.guest import Guest
-from raftstorm.harness.simulation.insight import entry_words
-from raftstorm.harness.simulation.post import Post
+from raftstorm.harness.simulation.in_flight import InFlightMessages
+from raftstorm.harness.simulation.inspection import describe_entry
+from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.simulate import Simulation
 
 Seen = Callable[[], str | None]
@@ -18,7 +18,7 @@ Seen = Callable[[], str | None]
 class Sight:
     """The view of the simulation that breakpoints use."""
 
-    def __init__(self, simulation: Simulation, network: Post, client: Guest) -> None:
+    def __init__(self, simulation: Simulation, network: InFlightMessages, client: InteractiveClient) -> None:
         self.cluster = simulation.cluster
         self.outcome = simulation.outcome
         self.network = network
@@ -86,7 +86,7 @@ def commit(observer: Sight) -> Seen:
         index, term, node = observer.committed
         if index <= before:
             return None
-        return f"{node} has committed entry {index}: {entry_words(observer.cluster, index, term)}"
+        return f"{node} has committed entry {index}: {describe_entry(observer.cluster, index, term)}"
 
     return check
 

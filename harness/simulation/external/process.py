@@ -22,8 +22,8 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.simulation.copies import allowed_cpus, die_with_parent, pin_to_cpus
 from raftstorm.harness.simulation.external.protocol import VERSION, Hello, Response
+from raftstorm.harness.simulation.forking import allowed_cpus, die_with_parent, pin_to_cpus
 
 MAX_LINE_BYTES: Final = 16 << 20
 TIMEOUT_VARIABLE: Final = "RAFTSTORM_ADAPTER_TIMEOUT"

@@ -8,7 +8,7 @@ from typing import Any
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import Implementation
 from raftstorm.harness.simulation.machine import Machine, Oscillator
-from raftstorm.harness.simulation.witness import Witness
+from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 
@@ -20,7 +20,7 @@ def make(
     *,
     seed: int = 1,
     oscillators: dict[str, Oscillator] | None = None,
-    witness: Witness | None = None,
+    observer: Observer | None = None,
     implementation: Implementation | None = None,
     **options: Any,
 ) -> SimulatedCluster:
@@ -29,7 +29,7 @@ def make(
     options = {"election_timeout_s": 0.3, "heartbeat_interval_s": 0.06, **options}
     configs = {name: NodeConfig(node=name, peers=frozenset(names), **options) for name in names}
     return SimulatedCluster(
-        VirtualWorld(seed), configs, oscillators=oscillators, witness=witness, implementation=implementation
+        VirtualWorld(seed), configs, oscillators=oscillators, observer=observer, implementation=implementation
     )
 
 

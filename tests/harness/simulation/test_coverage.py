@@ -59,8 +59,8 @@ def test_a_leader_without_a_quorum_and_a_second_one() -> None:
 
 def test_states_are_kept_with_the_time_at_which_they_were_reached() -> None:
     coverage = Coverage()
-    cluster = make(3, witness=coverage)
-    coverage.attend(cluster)
+    cluster = make(3, observer=coverage)
+    coverage.attach(cluster)
     cluster.start()
     until(cluster, lambda: cluster.leader is not None)
     pass_time(cluster, 1)

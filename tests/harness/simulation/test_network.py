@@ -50,7 +50,7 @@ class Pair:
     def lost(self, number: int, sender: str, to: str) -> None:
         self.events["lost"] += 1
 
-    def happened(self, node: str, event: str, **facts: object) -> None:
+    def on_event(self, node: str, event: str, **facts: object) -> None:
         raise AssertionError("a network is no node")
 
 

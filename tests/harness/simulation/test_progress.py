@@ -11,7 +11,7 @@ from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from tests.harness.simulation.small import follower, lead, make, pass_time, started
-from tests.harness.simulation.test_watch import watched
+from tests.harness.simulation.test_liveness import watched
 
 
 def ask(cluster: SimulatedCluster, **request: object) -> None:

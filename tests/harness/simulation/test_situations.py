@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks.situations.onlooker import Situations
+from benchmarks.situations.observer import Situations
 from benchmarks.situations.rules import RULES
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.harness.node.capabilities import Link
@@ -26,8 +26,8 @@ class Scene:
 
     def __init__(self, **options: Any) -> None:
         self.seen = Situations()
-        self.cluster = make(5, election_timeout_s=T, heartbeat_interval_s=T / 5, witness=self.seen, **options)
-        self.seen.attend(self.cluster)
+        self.cluster = make(5, election_timeout_s=T, heartbeat_interval_s=T / 5, observer=self.seen, **options)
+        self.seen.attach(self.cluster)
         self.cluster.start()
         until(self.cluster, lambda: self.cluster.leader is not None)
         self.wait(T)

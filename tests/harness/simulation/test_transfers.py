@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.harness.simulation.small import follower, lead, pass_time, started
-from tests.harness.simulation.test_watch import watched
+from tests.harness.simulation.test_liveness import watched
 
 
 @pytest.mark.parametrize("bug", [None, "never-give-up-transfer"])

@@ -8,13 +8,13 @@ import pytest
 
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.simulation.post import Post
+from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.simulate import simulate
 
 PLAN = create_plan(Experiment(cluster="sim", seed=1, nodes=3, workload=("register",), nemesis=(), time_limit=1.0))
 
 
-class HoldsVotes(Post):
+class HoldsVotes(InFlightMessages):
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         super().sent(number, sender, to, message)
         if "Vote" in self.letter(number).words:
@@ -24,12 +24,14 @@ class HoldsVotes(Post):
 class Unseen(HoldsVotes):
     """Nobody knows that something is held."""
 
-    def meddles(self, sender: str, to: str) -> bool:
+    def interferes(self, sender: str, to: str) -> bool:
         return False
 
 
 @pytest.mark.parametrize(("post", "blamed"), [(HoldsVotes, False), (Unseen, True)])
-def test_the_nodes_are_not_blamed_for_elections_whose_messages_are_held(post: type[Post], blamed: bool) -> None:
-    findings = [finding.text for finding in simulate(PLAN, witness=post()).findings]
+def test_the_nodes_are_not_blamed_for_elections_whose_messages_are_held(
+    post: type[InFlightMessages], blamed: bool
+) -> None:
+    findings = [finding.text for finding in simulate(PLAN, observer=post()).findings]
     assert any(text.startswith("No leader was elected within 20 s") for text in findings)
     assert any("nobody has been elected" in text for text in findings) is blamed

@@ -11,7 +11,6 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.raft_invariants import describe_violation
-from raftstorm.harness.simulation.behind import Behind
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import (
     LEADER,
@@ -20,6 +19,7 @@ from raftstorm.harness.simulation.interface import (
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.progress import Progress
 from raftstorm.harness.simulation.rules.seen import has_quorum
+from raftstorm.harness.simulation.snapshot_catch_up import SnapshotCatchUp
 from raftstorm.harness.simulation.transfers import Transfers
 from raftstorm.harness.world.virtual import NS
 
@@ -38,7 +38,7 @@ class Find(Protocol):
     def __call__(self, rule: str, text: str, **details: Any) -> object: ...
 
 
-class Watch:
+class LivenessMonitor:
     """Calls `find` with the id, text and details of each liveness violation."""
 
     def __init__(self, cluster: SimulatedCluster, find: Find) -> None:
@@ -51,7 +51,7 @@ class Watch:
         self._terms: dict[str, int] = {}
         """The terms of all servers at the last check."""
         self._disturbances = 0
-        self._catch_up = Behind(cluster)
+        self._catch_up = SnapshotCatchUp(cluster)
         self._transfers = Transfers(cluster)
         self._progress = Progress(cluster)
 

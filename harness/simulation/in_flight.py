@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.messages import MessageLog
+from raftstorm.harness.simulation.message_log import MessageLog
 from raftstorm.harness.world.virtual import NS
 
 LATELY_NS: Final = NS
@@ -15,7 +15,7 @@ LATELY_NS: Final = NS
 
 
 @dataclass
-class Letter:
+class InFlightMessage:
     """A message that has been sent and not yet delivered."""
 
     number: int
@@ -33,14 +33,14 @@ class Letter:
         return f"{self.number}  {self.sender} -> {self.to}  {self.words}{'  (held)' if self.held else ''}"
 
 
-class Post(MessageLog):
-    """A message log that also acts as the network's `Gate`."""
+class InFlightMessages(MessageLog):
+    """A message log that also acts as the network's `Interceptor`."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.under_way: dict[int, Letter] = {}
+        self.under_way: dict[int, InFlightMessage] = {}
         """The in-flight messages by number, oldest first."""
-        self.arrived: Letter | None = None
+        self.arrived: InFlightMessage | None = None
         """The last message that was delivered."""
         self._voters: dict[tuple[str, int], set[str]] = {}
         self._settled: set[int] = set()
@@ -54,14 +54,14 @@ class Post(MessageLog):
 
     # Callbacks from the network
 
-    def attend(self, cluster: SimulatedCluster) -> None:
-        super().attend(cluster)
+    def attach(self, cluster: SimulatedCluster) -> None:
+        super().attach(cluster)
         self._cluster = cluster
-        cluster.network.gate = self
+        cluster.network.interceptor = self
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         super().sent(number, sender, to, message)
-        self.under_way[number] = Letter(number, sender, to, message, self.now(), self._describe(message))
+        self.under_way[number] = InFlightMessage(number, sender, to, message, self.now(), self._describe(message))
 
     def delivered(self, number: int, sender: str, to: str) -> None:
         super().delivered(number, sender, to)
@@ -78,14 +78,14 @@ class Post(MessageLog):
         super().lost(number, sender, to)
         self.under_way.pop(number, None)
 
-    def lets_in(self, number: int, sender: str, to: str, data: bytes) -> bool:
+    def admits(self, number: int, sender: str, to: str, data: bytes) -> bool:
         in_flight = self.under_way.get(number)
         if in_flight is not None and in_flight.held:
             in_flight.data = data
             return False
         return number not in self._settled
 
-    def meddles(self, sender: str, to: str) -> bool:
+    def interferes(self, sender: str, to: str) -> bool:
         touched_at = self._touched.get((sender, to))
         return touched_at is not None and (
             self.now() - touched_at < LATELY_NS
@@ -97,7 +97,7 @@ class Post(MessageLog):
 
     # User commands
 
-    def letter(self, number: int) -> Letter:
+    def letter(self, number: int) -> InFlightMessage:
         """Returns an in-flight message. Raises BadInput for an unknown number."""
         if number not in self.under_way:
             raise BadInput(f"No message {number} is on its way: `messages` lists those that are.")
@@ -127,7 +127,7 @@ class Post(MessageLog):
         for number in [number for number, in_flight in self.under_way.items() if in_flight.held]:
             self.deliver(number)
 
-    def _touch(self, number: int) -> Letter:
+    def _touch(self, number: int) -> InFlightMessage:
         in_flight = self.letter(number)
         self._touched[in_flight.sender, in_flight.to] = self.now()
         return in_flight

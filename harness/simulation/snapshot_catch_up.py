@@ -22,7 +22,7 @@ class _Wait(NamedTuple):
     """The number of snapshot messages that the leader had sent to the follower by then."""
 
 
-class Behind:
+class SnapshotCatchUp:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
         self._waits: dict[tuple[str, int, str], _Wait] = {}

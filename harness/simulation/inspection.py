@@ -9,17 +9,17 @@ from raftstorm.harness.nemesis.exact import role_of, roles
 from raftstorm.harness.run.steering.parser import unknown
 from raftstorm.harness.simulation.bundled.commands import describe_command
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.interface import (
     COMMAND,
     NOOP,
 )
-from raftstorm.harness.simulation.post import Post
 
 SHOWN: Final = 8
 """The number of log entries to show."""
 
 
-def whom(cluster: SimulatedCluster, word: str) -> str:
+def resolve_node(cluster: SimulatedCluster, word: str) -> str:
     """Resolves a node name or a role such as "leader" to a node name. Raises BadInput."""
     names = cluster.names
     if word in names:
@@ -31,7 +31,7 @@ def whom(cluster: SimulatedCluster, word: str) -> str:
     return next(name for name in names if role_of(name, cluster.leader.name, names) == word)
 
 
-def look(cluster: SimulatedCluster, in_flight: Post, name: str) -> dict[str, Any]:
+def inspect_node(cluster: SimulatedCluster, in_flight: InFlightMessages, name: str) -> dict[str, Any]:
     """Returns a node's state as JSON values. `role` is None if the node is down."""
     machine = cluster.machines[name]
     if machine.node is None:
@@ -57,14 +57,14 @@ def look(cluster: SimulatedCluster, in_flight: Post, name: str) -> dict[str, Any
         "outgoing": sorted(raft.configuration.outgoing),
         "reads": {**raft.reads, **machine.node.replica.unasked},
         "log": [
-            {"index": index, "term": term, "text": entry_words(cluster, index, term)}
+            {"index": index, "term": term, "text": describe_entry(cluster, index, term)}
             for index in range(first, raft.last_index + 1)
             if (term := raft.term_at(index)) is not None
         ],
     }
 
 
-def entry_words(cluster: SimulatedCluster, index: int, term: int) -> str:
+def describe_entry(cluster: SimulatedCluster, index: int, term: int) -> str:
     """Returns a label such as 'write r1 = 5' for a log entry."""
     written = cluster.safety.written(index, term)
     if written is None:

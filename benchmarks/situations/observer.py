@@ -31,7 +31,7 @@ class Situations:
         self._delivery_hooks = defaultdict[type, list[Look]](list)
         self._send_hooks = defaultdict[type, list[LookBack]](list)
 
-    def attend(self, cluster: SimulatedCluster) -> None:
+    def attach(self, cluster: SimulatedCluster) -> None:
         self._view = view = Around(cluster)
         self._detectors = [detector(view) for detector in (Elections, Logs, Leading, Members, Clients)]
         for one in self._detectors:
@@ -59,7 +59,7 @@ class Situations:
         message, raft = self._messages[number], machine.node.raft
         self._count(look(sender, machine, raft, message) for look in self._delivery_hooks[type(message)])
 
-    def happened(self, node: str, event: str, **facts: Any) -> None:
+    def on_event(self, node: str, event: str, **facts: Any) -> None:
         machine = self._view.machines[node]
         if event == "start":
             raft = self._view.start(machine)
@@ -101,5 +101,5 @@ class OverheardPort(ClientPort):
 def met(seed: int) -> Counter[str]:
     """Counts the situations in the `raftstorm explore` run with this seed."""
     situations = Situations()
-    simulate(read_plan({**DEFAULTS, "swarm": True, "seed": seed}), witness=situations)
+    simulate(read_plan({**DEFAULTS, "swarm": True, "seed": seed}), observer=situations)
     return situations.met

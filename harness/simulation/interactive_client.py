@@ -13,7 +13,7 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.bundled.commands import is_command, parse_request
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
-from raftstorm.harness.simulation.insight import whom
+from raftstorm.harness.simulation.inspection import resolve_node
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft.client import RaftKeyValue
 from raftstorm.harness.workload import Workload, owner
@@ -24,7 +24,7 @@ PATIENCE_S: Final = 30.0
 AGAIN: Final = "again"
 
 
-class Guest:
+class InteractiveClient:
     """Sends the user's requests. `answered` describes the last response."""
 
     def __init__(self, cluster: SimulatedCluster, workloads: Sequence[Workload]) -> None:
@@ -55,12 +55,12 @@ class Guest:
             self._last = request
         self.waiting += 1
         self._cluster.world.spawn(self._send(node, request, on_response), name="guest")
-        return f"you -> {node}: {request_words(request)}"
+        return f"you -> {node}: {describe_request(request)}"
 
     def _parse(self, words: Sequence[str]) -> tuple[str, dict[str, Any]]:
         if len(words) < 2:
             raise BadInput("ask takes a node and a request: ask n2 write x 5; ask leader read x.")
-        node = whom(self._cluster, words[0])
+        node = resolve_node(self._cluster, words[0])
         if list(words[1:]) == [AGAIN]:
             if self._last is None:
                 raise BadInput("There is no earlier command to send again.")
@@ -89,7 +89,7 @@ class Guest:
             outcome = f"{error}{'; it may have happened' if indefinite else ''}"
         else:
             self._newest = max(self._newest, response.get("index", 0))
-            outcome = answer_words(response)
+            outcome = describe_response(response)
         self.waiting -= 1
         self.answered = f"{node} -> you: {outcome}"
         on_response(self.answered)
@@ -103,7 +103,7 @@ class Guest:
         return self._sessions[node]
 
 
-def request_words(request: Mapping[str, Any]) -> str:
+def describe_request(request: Mapping[str, Any]) -> str:
     """Returns a label such as 'counter-add likes 1 (request 1 of session you)'."""
     hidden = ("op", "session", "seq", "opened", "mode", "min_index", "timeout_s")
     text = " ".join([request["op"], *(str(value) for name, value in request.items() if name not in hidden)])
@@ -114,7 +114,7 @@ def request_words(request: Mapping[str, Any]) -> str:
     return f"{text}, {request['mode']}" if "mode" in request else text
 
 
-def answer_words(response: Mapping[str, Any]) -> str:
+def describe_response(response: Mapping[str, Any]) -> str:
     """Returns a label such as 'ok, entry 5' or 'ok, 1, as of entry 5'."""
     if "value" in response:
         return f"ok, {response['value']!r}, as of entry {response.get('index')}"

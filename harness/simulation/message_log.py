@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.witness import Witness
+from raftstorm.harness.simulation.observer import Observer
 
 MOST_LINES: Final = 200_000
 """Only the newest lines are kept, because a safety violation ends the run."""
@@ -17,10 +17,10 @@ MOST_LINES: Final = 200_000
 _encode: Final = msgspec.json.Encoder().encode
 
 
-class Onlooker(Witness, Protocol):
+class ClusterObserver(Observer, Protocol):
     """An observer that gets the cluster before anything happens."""
 
-    def attend(self, cluster: SimulatedCluster) -> None: ...
+    def attach(self, cluster: SimulatedCluster) -> None: ...
 
 
 class MessageLog:
@@ -31,7 +31,7 @@ class MessageLog:
         self._describe: Callable[[Any], str] = repr
         self._lines: deque[dict[str, Any]] = deque(maxlen=MOST_LINES)
 
-    def attend(self, cluster: SimulatedCluster) -> None:
+    def attach(self, cluster: SimulatedCluster) -> None:
         self.now = cluster.world.now
         self._describe = cluster.implementation.codec.describe
 
@@ -46,7 +46,7 @@ class MessageLog:
     def lost(self, number: int, sender: str, to: str) -> None:
         self._record("drop", to, peer=sender, message=number)
 
-    def happened(self, node: str, event: str, **fields: Any) -> None:
+    def on_event(self, node: str, event: str, **fields: Any) -> None:
         self._record(event, node, **fields)
 
     def _record(self, event: str, node: str, **fields: Any) -> None:

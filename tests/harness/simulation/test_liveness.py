@@ -8,8 +8,8 @@ from raftstorm.harness.node.capabilities import Link, Membership
 from raftstorm.harness.on_nodes.hindrance import Hindrance
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.machine import DiskSpeed
-from raftstorm.harness.simulation.watch import Watch
 from tests.harness.simulation.small import follower, lead, make, pass_time, run, started
 
 
@@ -21,7 +21,7 @@ def membership(cluster: SimulatedCluster) -> Membership:
 
 def watched(cluster: SimulatedCluster) -> list[str]:
     found: list[str] = []
-    cluster.world.spawn(Watch(cluster, lambda rule, text, **details: found.append(text)).run(), name="watch")
+    cluster.world.spawn(LivenessMonitor(cluster, lambda rule, text, **details: found.append(text)).run(), name="watch")
     return found
 
 
@@ -116,7 +116,9 @@ def test_somebody_is_elected_where_nothing_is_wrong(bug: str | None) -> None:
         cluster = make(5, seed=seed, bug=bug, election_timeout_s=0.15, heartbeat_interval_s=0.03)
         for machine in cluster.machines.values():
             machine.speed = machine.usual_speed = DiskSpeed(0.01, 0.04)
-        cluster.world.spawn(Watch(cluster, lambda rule, text, **details: found.append(text)).run(), name="watch")
+        cluster.world.spawn(
+            LivenessMonitor(cluster, lambda rule, text, **details: found.append(text)).run(), name="watch"
+        )
         cluster.start()
         pass_time(cluster, 15 * cluster.machines["n1"].config.election_timeout_s)
     assert (found != []) == (bug is not None)

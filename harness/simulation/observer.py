@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Protocol
 
 
-class Witness(Protocol):
+class Observer(Protocol):
     """Receives message and node events. `number` identifies a message from sending to delivery."""
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None: ...
     def delivered(self, number: int, sender: str, to: str) -> None: ...
     def lost(self, number: int, sender: str, to: str) -> None: ...
 
-    def happened(self, node: str, event: str, **facts: Any) -> None:
+    def on_event(self, node: str, event: str, **facts: Any) -> None:
         """Reports start, crash, pause, resume, or role (a change of term, role or commit index)."""
