@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cli.hunt import STORES
-from raftstorm.harness.exploring import book as explorations
-from raftstorm.harness.nightly import book as nights
+from raftstorm.harness.exploring import search_store
+from raftstorm.harness.nightly import store as nightly_store
 from raftstorm.results.store import DEFAULT_ROOT
 from tests.paths import ROOT
 
@@ -157,7 +157,7 @@ def test_a_source_distribution_has_everything(wheel: Path, tmp_path: Path) -> No
 
 def test_what_commands_write_in_a_checkout_is_ours_alone() -> None:
     """Runs lie beside the code of the room `results`."""
-    roots = {str(root) for root in (DEFAULT_ROOT, explorations.ROOT, STORES, nights.ROOT)}
+    roots = {str(root) for root in (DEFAULT_ROOT, search_store.ROOT, STORES, nightly_store.ROOT)}
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
     assert {path.removeprefix("/raftstorm/") for path in build["exclude"]} == roots
     assert {line.rstrip("/") for line in (ROOT / ".gitignore").read_text().split() if "results" in line} == roots

@@ -41,7 +41,7 @@ def _pages() -> dict[str, Path]:
         found = [Path(str(file.locate())) for file in installed]
     if not found:
         raise CannotRun("This installation does not include the manual.")
-    return {path.stem: path for path in sorted(found)}
+    return {path.stem: path for path in sorted(found, key=lambda path: path.stem)}
 
 
 def _title(path: Path) -> str:

@@ -121,7 +121,7 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
         ({"drift": 0.5}, "--drift takes 0, or 1 to 50 percent"),
         (
             {"drift": 5, "nemesis": "clock"},
-            "A run with --drift cannot do clock faults: the wall clock of a",
+            "A run with --drift cannot do clock faults: a drifting server",
         ),
         ({"drift": 5, "system": "etcd"}, "--system etcd does not support --drift"),
         ({"keys": 0}, "--keys takes 1 or more"),

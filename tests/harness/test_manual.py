@@ -20,7 +20,7 @@ def test_every_page_is_listed_with_its_title() -> None:
 
 @pytest.mark.parametrize("name", ["faults", "faults.md"])
 def test_a_page_is_printed_as_it_is_where_nobody_looks(name: str) -> None:
-    assert CliRunner().invoke(docs, [name]).output == (PAGES / "faults.md").read_text("utf-8")
+    assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/faults.md").read_text("utf-8")
 
 
 def test_the_nearest_page_is_told() -> None:

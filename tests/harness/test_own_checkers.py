@@ -53,7 +53,7 @@ def test_a_run_keeps_its_checker(quick_reads: Any, capsys: pytest.CaptureFixture
     found = judged(capsys)
     assert found["quick-reads"]["verdict"] == found["register: linearizable"]["verdict"] == "valid"
     assert found["quick-reads"]["operations"] > 0
-    quick_reads.MOST_S = 0.0
+    quick_reads.LIMIT_S = 0.0
     assert command("check", "latest", "--json") == 1
     assert len(judged(capsys)["quick-reads"]["anomalies"]) == found["quick-reads"]["operations"]
 
@@ -61,7 +61,7 @@ def test_a_run_keeps_its_checker(quick_reads: Any, capsys: pytest.CaptureFixture
 def test_a_checker_can_be_added_to_a_stored_run(quick_reads: Any, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(*RUN, "--json") == 0
     assert "quick-reads" not in judged(capsys)
-    quick_reads.MOST_S = 0.0
+    quick_reads.LIMIT_S = 0.0
     assert command("check", "latest", "--json", "--checker", "quick-reads,quick-reads") == 1
     assert judged(capsys)["quick-reads"]["verdict"] == "invalid"
 

@@ -46,7 +46,7 @@ def test_a_series_has_its_options_and_its_schedule_from_pipes(capsys: pytest.Cap
         assert command("check", name) == 0
     capsys.readouterr()
     assert command("shrink", "s-2", "--jobs", "1") == 3
-    assert "s-2 does not fail (any more)" in capsys.readouterr().err
+    assert "s-2 does not fail when repeated" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("arguments", [("run", "--cluster", "ssh", "--name", "x"), ("clean",)], ids=["run", "clean"])

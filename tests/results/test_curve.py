@@ -32,7 +32,7 @@ def test_it_is_kept_in_the_run_folder(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "says"),
     [
-        (b"{", "is not what raftstorm wrote"),
+        (b"{", "is corrupt"),
         (b'{"format": 9, "version": "7.0"}', "written by raftstorm 7.0 in a format"),
     ],
 )
@@ -52,7 +52,7 @@ def test_it_fits_a_terminal() -> None:
     ]
     assert text.endswith("What happened: kill one on n3 began (3.805 s).")
     quiet = msgspec.structs.replace(CURVE, step=Step(BEFORE, AFTER, 1e-6))
-    assert "no fault, no election" in " ".join(render_curve(quiet).split())
+    assert "No fault, election or restart" in " ".join(render_curve(quiet).split())
 
 
 def test_it_is_a_track_of_the_report(tmp_path: Path) -> None:
@@ -64,4 +64,4 @@ def test_it_is_a_track_of_the_report(tmp_path: Path) -> None:
     assert told["step"] == [3_804_000, 3_810_000]
     assert '"points":[[500000,0,30],[3804000,30,60],[3810000,60,60]]' in render(run).read_text()
     (run / "pinpoint.json").write_text("{")
-    assert "pinpoint.json is not what raftstorm wrote" in render(run).read_text()
+    assert "pinpoint.json is corrupt" in render(run).read_text()

@@ -261,7 +261,7 @@ def test_hostile_values_stay_text(tmp_path: Path) -> None:
     assert "</script><script>alert(1)" in page.text
     assert "\u202e" not in page.text
     values = page.json("history-data")["value"]
-    assert str(2**53 + 1) in values
+    assert any(str(2**53 + 1) in value.split() for value in values)
 
 
 def test_only_the_page_s_own_scripts_may_run(page: Page) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.harness import on_nodes
 from raftstorm.harness.on_nodes.archive import archive
-from tests.test_walls import imports
+from tests.test_sans_io import imports
 
 HERE = Path(on_nodes.__file__).parent
 

@@ -32,8 +32,10 @@ SANS_IO_HARNESS = (
     "harness/simulation",
     "workloads",
 )
-ADAPTER_PIPES = ROOT / "harness/simulation/external/process.py"
-"""The simulator's one I/O module. It uses real time only to detect a hung adapter."""
+EXEMPT = (
+    ROOT / "harness/simulation/external/process.py",  # uses real time only to detect a hung adapter
+    ROOT / "harness/systems/custom",  # runs users' client libraries in threads, and is never simulated
+)
 SANS_IO_NODE = ("node_image/raft", "node_image/replica", "node_image/storage", "node_image/driver")
 ALLOWED_NAMES = {"random": {"Random"}, "asyncio": {"CancelledError"}}
 """Harmless names in forbidden modules: the type of injected RNGs, and the cancellation exception."""
@@ -41,7 +43,8 @@ ALLOWED_NAMES = {"random": {"Random"}, "asyncio": {"CancelledError"}}
 
 def sources(location: str) -> list[Path]:
     path = ROOT / location
-    files = [path] if path.is_file() else sorted(set(path.rglob("*.py")) - {ADAPTER_PIPES})
+    files = [path] if path.is_file() else sorted(path.rglob("*.py"))
+    files = [file for file in files if not any(map(file.is_relative_to, EXEMPT))]
     assert files, f"{location} has no Python source: update the list"
     return files
 
