@@ -27,7 +27,7 @@ from raftstorm.old_names import same_module
 NODE: Final = "raftstorm.node_image"
 DEPLOYED_NAME: Final = "node_image"
 SIMULATOR: Final = "raftstorm.harness.simulation"
-LIVE_SIMULATOR: Final = "raftstorm.harness.live.virtual"
+LIVE_SIMULATOR: Final = "raftstorm.harness.live.time_travel"
 ROOTS: Final = (NODE, DEPLOYED_NAME, SIMULATOR, LIVE_SIMULATOR)
 
 

@@ -192,7 +192,7 @@ class Cluster:
         return self._verdict
 
     def _connect(self) -> socket.socket:
-        from raftstorm.harness.live.entrance import reachable
+        from raftstorm.harness.live.control_socket import reachable
 
         connection = socket.socket(socket.AF_UNIX)
         try:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.results.report.faults import Fault
-from raftstorm.results.report.values import listing, mapping, mappings, plain
+from raftstorm.results.report.untrusted_values import listing, mapping, mappings, plain
 
 CHECKER: Final = "availability"
 RECOVERY: Final = (("first_ok_ms", "first answer"), ("first_write_ms", "first write"), ("normal_ms", "normal rate"))

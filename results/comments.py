@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.text import encodable, to_json
+from raftstorm.results.sanitize import encodable, to_json
 
 FILE: Final = "comments.jsonl"
 LONGEST: Final = 10_000

@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.results.cause.seen import SIMULATION, first_words
 from raftstorm.results.cause.stored import stored
-from raftstorm.results.report.values import listing, mapping, mappings, plain
+from raftstorm.results.report.untrusted_values import listing, mapping, mappings, plain
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.formats import why_unread
+from raftstorm.results.format_versions import why_unread
 from raftstorm.results.store import write_atomically
 
 FILE: Final = "pinpoint.json"

@@ -18,8 +18,8 @@ from xml.etree import ElementTree
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.stored import stored
 from raftstorm.results.errors import StoreError
-from raftstorm.results.report.values import mapping, mappings, plain
-from raftstorm.results.report.wording import NOT_APPLICABLE, interrupted_words, outcome
+from raftstorm.results.report.formatting import NOT_APPLICABLE, interrupted_words, outcome
+from raftstorm.results.report.untrusted_values import mapping, mappings, plain
 from raftstorm.results.store import RunFolder, write_atomically
 
 MOST_ANOMALIES: Final = 50

@@ -27,8 +27,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from raftstorm.results.errors import StoreError, TooNew
-from raftstorm.results.formats import why_unread
-from raftstorm.results.text import to_json
+from raftstorm.results.format_versions import why_unread
+from raftstorm.results.sanitize import to_json
 
 if TYPE_CHECKING:
     from raftstorm.checkers.history import History

@@ -14,9 +14,9 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.availability import RECOVERY, availability, by_kind, gap_text, share_text
 from raftstorm.results.cause.stored import stored
 from raftstorm.results.replay_command import replay_command
+from raftstorm.results.report.formatting import SYMBOLS, interrupted_words, outcome, worst_first
 from raftstorm.results.report.reads import Mode, modes
-from raftstorm.results.report.values import mapping, mappings, plain
-from raftstorm.results.report.wording import SYMBOLS, interrupted_words, outcome, worst_first
+from raftstorm.results.report.untrusted_values import mapping, mappings, plain
 
 MOST_ANOMALIES: Final = 3
 NARROWEST: Final = 60

@@ -17,7 +17,7 @@ from xdist.scheduler import Scheduling
 
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.run.tuning import tune_process
+from raftstorm.harness.run.runtime_tuning import tune_process
 from tests.order import FromBothEnds, arrange, give_way, workers
 
 pytest_plugins = ["tests.browser"]  # its fixtures

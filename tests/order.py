@@ -50,11 +50,11 @@ WAITING: Final = (
 COMPUTING: Final = (
     "tests/harness/batch/test_dask.py",
     "tests/harness/simulation/test_simulate.py",
-    "tests/harness/live/virtual/test_session.py",
+    "tests/harness/live/time_travel/test_session.py",
     "tests/harness/nightly/test_nightly_command.py",
     "tests/node_image/raft/test_safety.py",
     "tests/harness/nightly/test_paired_runs.py",
-    "tests/harness/live/virtual/test_travel.py",
+    "tests/harness/live/time_travel/test_travel.py",
     "tests/test_wheel.py",
     "tests/harness/simulation/test_changed_node.py",
     "tests/harness/live/test_early_judge.py",

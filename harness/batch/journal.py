@@ -16,7 +16,7 @@ from typing import Any, Generic, Self, TypeVar
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.results.formats import why_unread
+from raftstorm.results.format_versions import why_unread
 
 E = TypeVar("E")
 

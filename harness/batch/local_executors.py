@@ -18,7 +18,7 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.run.checking.budgets import available_cpus
-from raftstorm.harness.run.tuning import tune_process
+from raftstorm.harness.run.runtime_tuning import tune_process
 
 PRELOADED: Final = (
     "raftstorm.harness.execution.in_memory",

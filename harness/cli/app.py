@@ -18,7 +18,7 @@ import click
 
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.run.tuning import tune_process
+from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.results.errors import StoreError
 
 EXIT_CANNOT_RUN = 3
@@ -52,11 +52,11 @@ COMMAND_GROUPS: Final = {
         "runs": _CommandEntry("runs", "List and search stored runs."),
         "compare": _CommandEntry("compare", "Compare two runs side by side."),
         "serve": _CommandEntry("serve", "Browse runs and nightly results in a web browser."),
-        "report": _CommandEntry("judging", "Regenerate a run's report.html."),
+        "report": _CommandEntry("check", "Regenerate a run's report.html."),
     },
     "Check histories": {
-        "check": _CommandEntry("judging", "Check a stored run, or a history file from another tool."),
-        "export": _CommandEntry("judging", "Export a history for Knossos or Elle."),
+        "check": _CommandEntry("check", "Check a stored run, or a history file from another tool."),
+        "export": _CommandEntry("check", "Export a history for Knossos or Elle."),
     },
     "Set up and learn": {
         "init": _CommandEntry("init", "Write a client template for your own system."),

@@ -10,10 +10,10 @@ import click
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.cli.waiting import waiting
-from raftstorm.harness.live.visitor import Visitor, the_one
+from raftstorm.harness.cli.spinner import waiting
+from raftstorm.harness.live.control_client import Visitor, the_one
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
-from raftstorm.results.text import printable
+from raftstorm.results.sanitize import printable
 
 FOLLOW: Final = "--follow"
 

@@ -14,14 +14,14 @@ import click
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.do import follow
+from raftstorm.harness.cli.live_stdin import by_lines, opened
 from raftstorm.harness.cli.options import EXIT_CODES
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run import run
-from raftstorm.harness.cli.virtual import by_lines, opened
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
-from raftstorm.harness.live.session import Session
-from raftstorm.harness.live.visitor import Visitor, the_one
+from raftstorm.harness.live.background_run import Session
+from raftstorm.harness.live.control_client import Visitor, the_one
 from raftstorm.harness.run.config.loading import load_file
 from raftstorm.results.store import DEFAULT_ROOT
 

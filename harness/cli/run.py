@@ -177,7 +177,7 @@ _ORDER: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
 
 def _campaign_table(outcomes: Sequence[dict[str, Any]], asked: int) -> str:
-    from raftstorm.results.report.wording import interrupted_words
+    from raftstorm.results.report.formatting import interrupted_words
 
     rows = [
         [

@@ -15,8 +15,8 @@ from raftstorm.harness.cli.options import debug_option, json_option, results_opt
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Entry, Filters, Index
-from raftstorm.results.report.values import plain
-from raftstorm.results.report.wording import interrupted_words
+from raftstorm.results.report.formatting import interrupted_words
+from raftstorm.results.report.untrusted_values import plain
 
 _DATE: Final = re.compile(r"\d{4}(-\d\d(-\d\d(T\d\d(:\d\d(:\d\dZ?)?)?)?)?)?")
 COLUMNS: Final = ("run", "created", "verdict", "workload", "bug", "seed", "operations")

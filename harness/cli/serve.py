@@ -32,9 +32,9 @@ def serve(
     host: str, port: int, names: tuple[str, ...], token: str | None, results: Path, nights: Path | None, debug: bool
 ) -> None:
     """Browse, search, compare and comment on runs and nightly results."""
-    from raftstorm.harness.serve.shelf import Shelf
-    from raftstorm.harness.serve.start import listen
-    from raftstorm.harness.serve.start import serve as serve_pages
+    from raftstorm.harness.serve.run_store import Shelf
+    from raftstorm.harness.serve.server import listen
+    from raftstorm.harness.serve.server import serve as serve_pages
     from raftstorm.results.index import Index
 
     nights = nights or results.parent / "nights"

@@ -21,7 +21,7 @@ from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.cluster import diagnose
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.run.progress import PlainDisplay, Progress
-from raftstorm.results.report.values import plain
+from raftstorm.results.report.untrusted_values import plain
 
 LABELS: Final = {True: "ok", False: "FAILED", None: "skipped"}
 

@@ -17,18 +17,18 @@ import msgspec
 from raftstorm.harness import node_loader, plugins, session
 from raftstorm.harness.execution.deploy import AUTO, choose_backend
 from raftstorm.harness.execution.real_runner import Runner
-from raftstorm.harness.live.door import Door
+from raftstorm.harness.live.control_server import Door
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.display_refresh import redrawn
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
-from raftstorm.harness.run.redrawn import redrawn
+from raftstorm.results.sanitize import encodable
 from raftstorm.results.store import RunFolder, create
-from raftstorm.results.text import encodable
 
 if TYPE_CHECKING:
-    from raftstorm.harness.live.virtual.session import VirtualSession
+    from raftstorm.harness.live.time_travel.session import VirtualSession
 
 MAX_SEED: Final = 2**31
 """The exclusive upper bound for random seeds."""
@@ -97,7 +97,7 @@ def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display)
 def _runner(plan: Plan) -> type[Runner | VirtualSession]:
     if plan.experiment.cluster != "sim":
         return Runner
-    from raftstorm.harness.live.virtual.session import VirtualSession  # imports the simulator
+    from raftstorm.harness.live.time_travel.session import VirtualSession  # imports the simulator
 
     return VirtualSession
 
@@ -146,7 +146,7 @@ def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Displa
             return stopping() or any(now_ns >= stop.at_ns for stop in interruptions)
 
         if plan.experiment.steered:
-            from raftstorm.harness.live.virtual.playback import play_back
+            from raftstorm.harness.live.time_travel.playback import play_back
 
             play_back(plan, folder, tick)
         else:

@@ -27,9 +27,9 @@ from raftstorm.harness.errors import HealFailed, RaftstormError
 from raftstorm.harness.execution.client_log import capture_client_log
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.tcpdump import PacketCapture
-from raftstorm.harness.live.attendance import until_deserted
-from raftstorm.harness.live.door import Door
-from raftstorm.harness.live.watcher import watch
+from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.idle_timeout import until_deserted
+from raftstorm.harness.live.online_checker_process import watch
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.some_variants import possible
 from raftstorm.harness.node import Node

@@ -25,7 +25,7 @@ from raftstorm.harness.exploring.replay_messages import Baseline, ForkResult, Re
 from raftstorm.harness.exploring.trial import load_simulation_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.failure_curve import Curve, Point, Step
-from raftstorm.results.formats import written_by
+from raftstorm.results.format_versions import written_by
 from raftstorm.results.store import RunFolder
 
 GRACE_NS: Final = 500_000_000

@@ -20,7 +20,7 @@ from raftstorm.harness.nightly.run_result import RunResult, build_failure_entry,
 from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.results.errors import StoreError
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
-from raftstorm.results.report.values import plain
+from raftstorm.results.report.untrusted_values import plain
 from raftstorm.results.store import RunFolder
 
 POLL_INTERVAL_S: Final = 0.05

@@ -13,7 +13,7 @@ from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.results.availability import CHECKER as AVAILABILITY
 from raftstorm.results.failure import Failure, ObservedFailure, failure_groups, flatten_groups
-from raftstorm.results.figures import figures
+from raftstorm.results.metrics import figures
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
 
 STARVED_MS: Final = 100.0

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
-from raftstorm.results.text import for_terminal, printable
+from raftstorm.results.sanitize import for_terminal, printable
 
 REFRESH_S = 0.25
 RATE_OVER_S = 2.0

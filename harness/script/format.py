@@ -8,7 +8,7 @@ from typing import Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.toml_file import TomlFile
-from raftstorm.results.formats import why_unread
+from raftstorm.results.format_versions import why_unread
 
 FORMAT: Final = 1
 _FORMAT_COMMENT: Final = re.compile(

@@ -13,14 +13,14 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from raftstorm.harness.serve import one_run, watching
-from raftstorm.harness.serve.comparison import comparison, courses
-from raftstorm.harness.serve.failures import failures, one_failure
+from raftstorm.harness.serve import live_page, run_page
+from raftstorm.harness.serve.compare_page import comparison, courses
+from raftstorm.harness.serve.failure_pages import failures, one_failure
 from raftstorm.harness.serve.guards import Guard
-from raftstorm.harness.serve.nights import morning, nights, one_night
+from raftstorm.harness.serve.nightly_pages import morning, nights, one_night
 from raftstorm.harness.serve.rendering import HERE, SHARED, rendered
 from raftstorm.harness.serve.run_list import run_list
-from raftstorm.harness.serve.shelf import Missing, Shelf
+from raftstorm.harness.serve.run_store import Missing, Shelf
 from raftstorm.results.errors import StoreError
 
 
@@ -52,11 +52,11 @@ def application(
 def _run_routes(prefix: str) -> list[Route]:
     return [
         Route(prefix, _with_slash),
-        Route(f"{prefix}/", watching.one_run),
-        Route(f"{prefix}/events", watching.events),
-        Route(f"{prefix}/report.html", one_run.report),
-        Route(f"{prefix}/comments", one_run.comments),
-        Route(f"{prefix}/comments", one_run.comment, methods=["POST"]),
+        Route(f"{prefix}/", live_page.one_run),
+        Route(f"{prefix}/events", live_page.events),
+        Route(f"{prefix}/report.html", run_page.report),
+        Route(f"{prefix}/comments", run_page.comments),
+        Route(f"{prefix}/comments", run_page.comment, methods=["POST"]),
     ]
 
 

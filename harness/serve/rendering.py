@@ -15,10 +15,10 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse
 
 from raftstorm.results import report
-from raftstorm.results.report.values import plain
-from raftstorm.results.report.wording import SYMBOLS
-from raftstorm.results.templates import Compiled
-from raftstorm.results.text import for_terminal
+from raftstorm.results.report.formatting import SYMBOLS
+from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.sanitize import for_terminal
+from raftstorm.results.template_cache import Compiled
 
 HERE: Final = Path(__file__).parent
 SHARED: Final = Path(report.__file__).parent / "shared"

@@ -10,10 +10,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.serve import asked
+from raftstorm.harness.serve import request_params
+from raftstorm.harness.serve.live_page import is_going_on
 from raftstorm.harness.serve.rendering import rendered
-from raftstorm.harness.serve.shelf import Shelf
-from raftstorm.harness.serve.watching import is_going_on
+from raftstorm.harness.serve.run_store import Shelf
 from raftstorm.results.failure import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
@@ -33,7 +33,7 @@ class Row(NamedTuple):
 def run_list(request: Request) -> Response:
     """Renders the page, or only the table rows from offset `part` if that parameter is given."""
     store: Shelf = request.app.state.store
-    filters = asked.filters(request.query_params)
+    filters = request_params.filters(request.query_params)
     part = request.query_params.get("part", "")
     skip = int(part) if part.isdecimal() and len(part) < 10 else 0
     with store.index() as index:
@@ -47,11 +47,11 @@ def run_list(request: Request) -> Response:
         rows=rows(store, found, filters),
         words=terms(filters.text),
         counts=counts,
-        only={verdict.value: asked.address(replace(filters, verdict=verdict.value)) for verdict in Verdict},
+        only={verdict.value: request_params.address(replace(filters, verdict=verdict.value)) for verdict in Verdict},
         total=counts.total(),
         shown=skip + len(found),
         first=skip == 0,
-        more=asked.address(filters, part=skip + len(found)),
+        more=request_params.address(filters, part=skip + len(found)),
         filters=filters,
         choices=choices,
         options=options,

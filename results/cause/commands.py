@@ -15,7 +15,7 @@ from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Cause, cause
 from raftstorm.results.cause.evidence import OBSERVING, Evidence, index_of, last_write, writes
 from raftstorm.results.cause.words import described, listed, of_operation
-from raftstorm.results.report.values import plain
+from raftstorm.results.report.untrusted_values import plain
 
 ONCE: Final = "retries-take-effect-once"
 IN_ORDER: Final = "the-log-decides"

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from raftstorm.results.report.faults import Fault
-from raftstorm.results.report.values import listing, mapping
+from raftstorm.results.report.untrusted_values import listing, mapping
 
 
 class Cut(NamedTuple):

@@ -12,7 +12,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.results.cause.nodes import Life, Moment, Reign, heard, lives
 from raftstorm.results.report.faults import Fault, pair
-from raftstorm.results.report.values import mapping, mappings, whole
+from raftstorm.results.report.untrusted_values import mapping, mappings, whole
 
 OBSERVING: Final = frozenset({"read", "get", "contains", "watch", "catch-up"})
 """Operations that create no log entry. Their index is that of the state they read."""

@@ -28,7 +28,7 @@ from raftstorm.results.cause.lost import Losses
 from raftstorm.results.cause.reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.cause.seen import PROPERTIES, by_checkers, by_simulator
 from raftstorm.results.cause.unknown import unknown
-from raftstorm.results.report.values import listing, mappings
+from raftstorm.results.report.untrusted_values import listing, mappings
 
 Rule = Callable[[Operation, Evidence], Cause | None]
 

@@ -16,7 +16,7 @@ import msgspec
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Claim
 from raftstorm.results.cause.evidence import Evidence, node_of, span_of
-from raftstorm.results.report.values import plain, shorten, whole
+from raftstorm.results.report.untrusted_values import plain, shorten, whole
 
 BEFORE_NS: Final = 500_000_000
 """Lines logged up to this long before the invocation are included."""

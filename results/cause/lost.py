@@ -16,7 +16,7 @@ from raftstorm.results.cause.evidence import OBSERVING, Evidence, end_of, index_
 from raftstorm.results.cause.nodes import Life, Moment
 from raftstorm.results.cause.words import at_text, counted, described, of_operation, of_trace
 from raftstorm.results.report.faults import Fault
-from raftstorm.results.report.values import listing, mapping
+from raftstorm.results.report.untrusted_values import listing, mapping
 
 KEPT: Final = "entries-are-kept"
 _ON_PURPOSE: Final = ("disk", "replace")

@@ -12,7 +12,7 @@ from functools import cached_property
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-from raftstorm.results.report.values import mapping, whole
+from raftstorm.results.report.untrusted_values import mapping, whole
 
 LEADER: Final = "leader"
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from raftstorm.results.cause.claims import Cause, Claim, cause
-from raftstorm.results.report.values import mapping, plain, whole
+from raftstorm.results.report.untrusted_values import mapping, plain, whole
 
 SIMULATION: Final = "simulation"
 """The name of the checker that reports the simulator's findings."""

@@ -11,7 +11,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.find import causes
-from raftstorm.results.report.values import listing, mappings
+from raftstorm.results.report.untrusted_values import listing, mappings
 
 
 def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from raftstorm.results.cause.claims import Claim
 from raftstorm.results.cause.cuts import cut_off
 from raftstorm.results.cause.evidence import Evidence, span_of
 from raftstorm.results.cause.nodes import Moment
-from raftstorm.results.report.values import plain, show
+from raftstorm.results.report.untrusted_values import plain, show
 
 
 def after_text(nanoseconds: int) -> str:

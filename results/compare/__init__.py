@@ -7,8 +7,8 @@ aligned.py  which fault of one run corresponds to which of the other
 course.py   what a run was like over time, for a timeline of both
 """
 
-from raftstorm.results.compare.parts import Part, compare
+from raftstorm.results.compare.compared_run import Side, read_side
 from raftstorm.results.compare.rows import Row
-from raftstorm.results.compare.side import Side, read_side
+from raftstorm.results.compare.sections import Part, compare
 
 __all__ = ["Part", "Row", "Side", "compare", "read_side"]

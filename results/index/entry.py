@@ -14,11 +14,11 @@ from raftstorm.results.cause.stored import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import Failure, ObservedFailure, failure, texts_by_failure, with_rules
-from raftstorm.results.figures import figures
+from raftstorm.results.metrics import figures
 from raftstorm.results.nightly.journal_entry import Revision
-from raftstorm.results.report.values import plain
+from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.sanitize import printable
 from raftstorm.results.store import RunFolder, made_ns
-from raftstorm.results.text import printable
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"

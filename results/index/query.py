@@ -16,7 +16,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.failure import Failure
 from raftstorm.results.index.database import supports_trigrams
 from raftstorm.results.index.entry import Entry
-from raftstorm.results.text import printable
+from raftstorm.results.sanitize import printable
 
 SHORTEST_TRIGRAM: Final = 3
 _VIOLATES: Final = "(? IN (rule, kind) OR run IN (SELECT id FROM runs WHERE cause = ?))"

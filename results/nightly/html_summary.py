@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from raftstorm.results.figures import FAILOVER
+from raftstorm.results.metrics import FAILOVER
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import REPORT
 from raftstorm.results.nightly.comparison import Comparison
@@ -17,8 +17,8 @@ from raftstorm.results.nightly.history import cell_histories
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, plural
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
-from raftstorm.results.report.values import plain
-from raftstorm.results.templates import Compiled
+from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.template_cache import Compiled
 
 MAX_REASONS: Final = 200
 RECENT_RESULTS: Final = 14

@@ -66,7 +66,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     ended: str = ""
     """The end time, as ISO 8601 in UTC."""
     figures: dict[str, float] = {}
-    """Performance metrics by name (see results/figures.py)."""
+    """Performance metrics by name (see results/metrics.py)."""
 
     @property
     def groups(self) -> list[FailureGroup]:

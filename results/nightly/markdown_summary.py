@@ -11,7 +11,7 @@ from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure
 from raftstorm.results.nightly.journal_entry import format_counts, plural
 from raftstorm.results.nightly.reader import NightlyResult
-from raftstorm.results.text import encodable, for_terminal
+from raftstorm.results.sanitize import encodable, for_terminal
 
 MAX_DETAILED: Final = 20
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")

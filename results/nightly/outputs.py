@@ -21,8 +21,8 @@ from raftstorm.results.nightly.reader import NightlyResult, read_result, read_re
 from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
 from raftstorm.results.replay_command import replay_command
+from raftstorm.results.sanitize import for_terminal, to_json
 from raftstorm.results.store import write_atomically
-from raftstorm.results.text import for_terminal, to_json
 
 FORMAT: Final = 1
 STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.results.figures import THROUGHPUT
+from raftstorm.results.metrics import THROUGHPUT
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_key, version_keys
@@ -30,7 +30,7 @@ MIN_SAMPLES: Final = 5
 class Regression(msgspec.Struct, frozen=True):
     cell: str
     figure: str
-    """The name of the metric (see results/figures.py)."""
+    """The name of the metric (see results/metrics.py)."""
     old: float
     """The median for the old version."""
     new: float

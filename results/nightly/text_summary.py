@@ -8,13 +8,13 @@ from datetime import datetime
 from typing import Final, NamedTuple
 
 from raftstorm.results.failure import Failure, failure_title
-from raftstorm.results.figures import THROUGHPUT, figure_label
+from raftstorm.results.metrics import THROUGHPUT, figure_label
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts, plural
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.versions import SHORT, version_label
-from raftstorm.results.report.values import plain
+from raftstorm.results.report.untrusted_values import plain
 
 # These limits keep the summary within 24 lines.
 MAX_FAILURES: Final = 8

@@ -11,7 +11,7 @@ A map of the code, in reading order:
     drawing.py     the contradicting operations of an anomaly, laid out to be drawn
     columns.py     the whole history as columns for the timeline
     over_time.py   what else the timeline shows: roles, clocks, phases
-    likely.py      how likely the failure was from each moment on; likely.js draws it
+    likely.py      how likely the failure was from each moment on; failure_probability.js draws it
     messages.py    messages between nodes, as many as a page can hold, for a Lamport diagram
     page.py        all of it into the template
 

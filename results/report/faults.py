@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.checkers.events import NOTE, Event, EventType
-from raftstorm.results.report.values import mapping, plain, shorten
+from raftstorm.results.report.untrusted_values import mapping, plain, shorten
 
 KNOWN_KINDS: Final = ("partition", "kill", "pause", "clock")
 """These keep their colours from report to report; other kinds get the colours after them."""

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
 
-from raftstorm.results.report.source import Material
-from raftstorm.results.report.values import mapping, plain, whole
+from raftstorm.results.report.run_data import Material
+from raftstorm.results.report.untrusted_values import mapping, plain, whole
 
 SLACK_NS: Final = 300_000_000_000
 """Traces may begin before the run's time 0 (the cluster comes up) and end after its last event."""

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.results.report.columns import Words, differences, fault_rows
-from raftstorm.results.report.drawing import Scene
+from raftstorm.results.report.anomaly_diagram import Scene
 from raftstorm.results.report.faults import colour
-from raftstorm.results.report.values import microseconds, plain, whole
+from raftstorm.results.report.history_columns import Words, differences, fault_rows
+from raftstorm.results.report.untrusted_values import microseconds, plain, whole
 
 MOST_MESSAGES: Final = 4_000
 MOST_COMMITS: Final = 6_000

@@ -22,9 +22,8 @@ from markupsafe import Markup
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
 from raftstorm.checkers.history import History
 from raftstorm.results import availability
-from raftstorm.results.report import leadership, over_time, wording
-from raftstorm.results.report.columns import OUTCOME_NAMES, columns, fault_rows
-from raftstorm.results.report.contradictions import (
+from raftstorm.results.report import formatting, leadership, timeline_tracks
+from raftstorm.results.report.anomalies import (
     MOST_DRAWN,
     MOST_TOLD,
     Contradiction,
@@ -33,14 +32,15 @@ from raftstorm.results.report.contradictions import (
     grouped,
     tell,
 )
-from raftstorm.results.report.drawing import MOST_OPERATIONS, Scene, answered_ns, window
-from raftstorm.results.report.exchange import exchange
+from raftstorm.results.report.anomaly_diagram import MOST_OPERATIONS, Scene, answered_ns, window
+from raftstorm.results.report.cause_links import parts
+from raftstorm.results.report.failure_probability import likely
 from raftstorm.results.report.faults import Fault, colour, kinds, pair, remark
-from raftstorm.results.report.likely import likely
+from raftstorm.results.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.report.messages import Picture, fault_bars, message_columns, picture
 from raftstorm.results.report.reads import modes
-from raftstorm.results.report.source import Material, lone, read
-from raftstorm.results.report.values import (
+from raftstorm.results.report.run_data import Material, lone, read
+from raftstorm.results.report.untrusted_values import (
     inline,
     is_flat,
     mapping,
@@ -51,9 +51,9 @@ from raftstorm.results.report.values import (
     pretty,
     show,
 )
-from raftstorm.results.report.why import parts
+from raftstorm.results.report.violation_diagram import exchange
 from raftstorm.results.store import write_atomically
-from raftstorm.results.templates import Compiled
+from raftstorm.results.template_cache import Compiled
 
 _HERE: Final = Path(__file__).parent
 STYLES: Final = ("shared/style.css", "style.css", "cause.css")
@@ -64,7 +64,7 @@ SCRIPTS: Final = (
     "shared/tracks.js",
     "history.js",
     "operations.js",
-    "likely.js",
+    "failure_probability.js",
     "explorer.js",
     "messages.js",
     "messages_controls.js",
@@ -104,9 +104,9 @@ def _environment() -> Environment:
         keep_trailing_newline=True,
     )
     environment.filters |= {
-        "seconds": wording.seconds_text,
-        "duration": wording.duration_text,
-        "size": wording.size_text,
+        "seconds": formatting.seconds_text,
+        "duration": formatting.duration_text,
+        "size": formatting.size_text,
         "plain": plain,
         "show": show,
         "pretty": pretty,
@@ -115,9 +115,9 @@ def _environment() -> Environment:
     }
     environment.tests |= {"flat": is_flat}
     environment.globals |= {
-        "label": wording.label,
+        "label": formatting.label,
         "answered": answered_ns,
-        "outcome_words": wording.outcome_words,
+        "outcome_words": formatting.outcome_words,
         "parts": parts,
     }
     return environment
@@ -130,7 +130,7 @@ def _context(material: Material) -> dict[str, Any]:
     fault_kinds = kinds(faults)
     scene = Scene(faults, fault_kinds, leadership.leaders(samples), material.end_ns)
     verdict = material.verdict or {}
-    word, sentence = wording.headline(material.verdict)
+    word, sentence = formatting.headline(material.verdict)
     causes = causes_of(material)
     contradictions = _with_messages(material, scene, tell(material, scene, causes), samples)
     messages = _picture(material, contradictions, leadership.names(material, samples))
@@ -145,7 +145,7 @@ def _context(material: Material) -> dict[str, Any]:
         "word": word,
         "sentence": sentence,
         "results": _results(verdict),
-        "symbols": wording.SYMBOLS,
+        "symbols": formatting.SYMBOLS,
         "repeat": material.replay_command,
         "facts": _facts(material, faults),
         "missing": material.missing,
@@ -198,12 +198,12 @@ def _results(verdict: Mapping[str, Any]) -> list[dict[str, Any]]:
     results = [
         {
             **result,
-            "outcome": wording.outcome(result),
-            "promise": wording.promise(plain(result.get("checker")), mapping(result.get("details"))),
+            "outcome": formatting.outcome(result),
+            "promise": formatting.promise(plain(result.get("checker")), mapping(result.get("details"))),
         }
         for result in mappings(verdict.get("checkers"))
     ]
-    return wording.worst_first(results)
+    return formatting.worst_first(results)
 
 
 def _availability(
@@ -260,9 +260,9 @@ def _history(material: Material, scene: Scene, samples: Sequence[leadership.Samp
         "anomalies": [[index, number] for index, number in contradicting.items()],
         "kinds": [plain(anomaly.get("kind") or "anomaly", 60) for anomaly in found],
         "nodes": nodes,
-        "roles": over_time.roles(samples, nodes),
-        "offsets": over_time.offsets(samples),
-        "phases": over_time.phases(material.verdict or {}, material.run),
+        "roles": timeline_tracks.roles(samples, nodes),
+        "offsets": timeline_tracks.offsets(samples),
+        "phases": timeline_tracks.phases(material.verdict or {}, material.run),
         "curve": likely(material.curve),
     }
 
@@ -284,7 +284,7 @@ def _messages(made: Picture, scene: Scene, contradictions: Sequence[Contradictio
         {
             "from": microseconds(operation.invoke.time),
             "to": None if (end := answered_ns(operation)) is None else microseconds(end),
-            "text": f"process {operation.process}: {wording.label(operation)}",
+            "text": f"process {operation.process}: {formatting.label(operation)}",
             "key": "" if operation.key is None else plain(operation.key, 40),
             "index": operation.invoked,
             "number": f"{item.number}.{place}" if len(contradictions) > 1 else f"{place}",

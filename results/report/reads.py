@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.report.values import listing, mapping, mappings, number, plain, whole
+from raftstorm.results.report.untrusted_values import listing, mapping, mappings, number, plain, whole
 
 MARKS: Final = {"yes": "✓", "no": "✗", "unknown": "?"}
 _BAR_WIDTH: Final = 58

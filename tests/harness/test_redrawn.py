@@ -8,8 +8,8 @@ import threading
 from rich.console import Console
 
 from raftstorm.harness.run.checking.budgets import budgets
+from raftstorm.harness.run.display_refresh import redrawn
 from raftstorm.harness.run.progress import PlainDisplay, Progress
-from raftstorm.harness.run.redrawn import redrawn
 
 
 class Shown(PlainDisplay):

@@ -7,8 +7,8 @@ import threading
 
 import pytest
 
-from raftstorm.harness.cli import waiting as module
-from raftstorm.harness.cli.waiting import waiting
+from raftstorm.harness.cli import spinner as module
+from raftstorm.harness.cli.spinner import waiting
 from raftstorm.harness.run.checking.budgets import budgets
 
 

@@ -12,7 +12,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.transactions import ListAppend
 from raftstorm.results.report import render
-from raftstorm.results.report.circle import MOST_BOXES, Box, Ring, ring
+from raftstorm.results.report.cycle_diagram import MOST_BOXES, Box, Ring, ring
 from tests.checkers.transactions.histories import Txn, history
 from tests.results.folders import HOSTILE, write_json
 

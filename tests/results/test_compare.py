@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.results.compare import Part, Side, compare, read_side
-from raftstorm.results.compare.aligned import aligned
+from raftstorm.results.compare.fault_alignment import aligned
 from raftstorm.results.compare.rows import Tone, figure
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.store import RunFolder

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.results.cause.claims import Cause
-from raftstorm.results.report.contradictions import Contradiction, grouped
+from raftstorm.results.report.anomalies import Contradiction, grouped
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.report.drawing import Drawing, Scene
-from raftstorm.results.report.exchange import MOST_WIDTH, exchange
+from raftstorm.results.report.anomaly_diagram import Drawing, Scene
+from raftstorm.results.report.violation_diagram import MOST_WIDTH, exchange
 from tests.results.folders import write_lines
 
 NODES = ["n1", "n2", "n3"]

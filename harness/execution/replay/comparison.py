@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.failure import failure_groups
-from raftstorm.results.report.values import mapping, mappings, plain
+from raftstorm.results.report.untrusted_values import mapping, mappings, plain
 from raftstorm.results.store import RunFolder
 
 _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}

@@ -23,8 +23,8 @@ from raftstorm.harness.live.screen import keys, panels
 from raftstorm.harness.live.screen.command_line import CommandLine
 from raftstorm.harness.live.screen.completion import candidates
 from raftstorm.harness.live.screen.connection import Connection
-from raftstorm.harness.live.screen.story import WRONG, Story
-from raftstorm.results.text import printable
+from raftstorm.harness.live.screen.event_log import WRONG, Story
+from raftstorm.results.sanitize import printable
 
 PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "progress", "keys")
 PAGE: Final = 8

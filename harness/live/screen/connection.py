@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.entrance import reachable, request
+from raftstorm.harness.live.control_socket import reachable, request
 
 MOST_BYTES: Final = 64 * 1024 * 1024
 """The response to `watch` includes past events and can be large."""

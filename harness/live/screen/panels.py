@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from rich.text import Text
 
-from raftstorm.results.text import printable
+from raftstorm.results.sanitize import printable
 
 Status = Mapping[str, Any]
 

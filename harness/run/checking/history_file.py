@@ -23,7 +23,7 @@ from raftstorm.harness.run.checking.history_source import load_model
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.stored import with_causes
-from raftstorm.results.text import encodable
+from raftstorm.results.sanitize import encodable
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -35,13 +35,13 @@ from raftstorm.harness.workload import Workload
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.stored import with_causes
 from raftstorm.results.errors import StoreError
-from raftstorm.results.formats import written_by
+from raftstorm.results.format_versions import written_by
 from raftstorm.results.junit import write_junit
 from raftstorm.results.report import render
-from raftstorm.results.report.values import plain
-from raftstorm.results.report.wording import interrupted_words
+from raftstorm.results.report.formatting import interrupted_words
+from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.sanitize import encodable
 from raftstorm.results.store import RunFolder
-from raftstorm.results.text import encodable
 
 
 def check_run(

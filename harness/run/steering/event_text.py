@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
 from raftstorm.results.report.faults import load_words
-from raftstorm.results.text import printable
+from raftstorm.results.sanitize import printable
 
 
 def sentence(event: Event) -> str:

@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.checkers.formats import READERS, ROW_READERS, read
 from raftstorm.checkers.library import MODELS, check_bytes
-from raftstorm.harness.cli.judging import check
+from raftstorm.harness.cli.check import check
 from raftstorm.harness.run.checking import history_file
 from tests.checkers.formats.writers import WRITERS, Call, json_lines, log, native, sequential
 from tests.command import command

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.attendance import until_deserted
-from raftstorm.harness.live.door import Door
-from raftstorm.harness.live.entrance import MOST_BYTES, NAME, reachable
+from raftstorm.harness.live.control_client import Visitor, going_on, the_one
+from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.control_socket import MOST_BYTES, NAME, reachable
+from raftstorm.harness.live.idle_timeout import until_deserted
 from raftstorm.harness.live.screen.connection import Connection
-from raftstorm.harness.live.visitor import Visitor, going_on, the_one
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.live import early_judge
-from raftstorm.harness.live.early_judge import Growing, contradiction
-from raftstorm.harness.live.watcher import watch
+from raftstorm.harness.live import online_checker
+from raftstorm.harness.live.online_checker import Growing, contradiction
+from raftstorm.harness.live.online_checker_process import watch
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.store import RunFolder
 from tests.end_to_end.cleanup.machine import processes_of
@@ -51,13 +51,13 @@ def check_prefixes(history: bytes, workload: str, rounds: int) -> tuple[list[dic
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, workload):
-    monkeypatch.setattr(early_judge, "LEFT", 100)
+    monkeypatch.setattr(online_checker, "LEFT", 100)
     found, _ = check_prefixes(recorded(tmp_path, workload, crashes=True, seconds=3.0), workload, 25)
     assert found == []
 
 
 def test_keys_that_clients_have_left_are_forgotten(tmp_path, monkeypatch):
-    monkeypatch.setattr(early_judge, "LEFT", 200)
+    monkeypatch.setattr(online_checker, "LEFT", 200)
     history = recorded(tmp_path, "register", seconds=8.0)
     found, tail = check_prefixes(history, "register", 20)
     assert found == []

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.door import Door
+from raftstorm.harness.live.control_server import Door
 from raftstorm.harness.live.screen.app import LiveScreen
 
 CHARACTER = 12.2

@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 import uvicorn
 
 from raftstorm.harness.serve.app import application
-from raftstorm.harness.serve.shelf import Shelf
+from raftstorm.harness.serve.run_store import Shelf
 
 
 class Response(NamedTuple):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from playwright.sync_api import Browser, Page, Route, expect
 
-from raftstorm.harness.live.door import Door
+from raftstorm.harness.live.control_server import Door
 from raftstorm.results.comments import read_comments
 from tests.browser import opened, steady
 from tests.harness.serve.serving import Served, served

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.live.door import Door
+from raftstorm.harness.live.control_server import Door
 from raftstorm.results.comments import read_comments
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.serve.serving import Served, served

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import uvicorn
 
-from raftstorm.harness.serve import start
-from raftstorm.harness.serve.shelf import Shelf
+from raftstorm.harness.serve import server
+from raftstorm.harness.serve.run_store import Shelf
 from tests.command import command
 
 PROGRAM = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "serve", "--port", "0"]
@@ -45,18 +45,18 @@ def test_a_token_is_generated_for_remote_access(
 ) -> None:
     """The server still listens on loopback; only the detection is patched."""
     output: list[str] = []
-    monkeypatch.setattr(start, "is_loopback", lambda listening: loopback)
+    monkeypatch.setattr(server, "is_loopback", lambda listening: loopback)
     monkeypatch.setattr(uvicorn.Server, "run", lambda server, sockets: None)
-    with start.listen("127.0.0.1", 0) as listening:
-        start.serve(listening, Shelf(runs, runs), host="127.0.0.1", names=(), token=token, echo=output.append)
+    with server.listen("127.0.0.1", 0) as listening:
+        server.serve(listening, Shelf(runs, runs), host="127.0.0.1", names=(), token=token, echo=output.append)
     assert re.fullmatch(link, output[0].split()[0])
 
 
 def test_a_link_that_a_browser_can_open(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket, "gethostname", lambda: "box")
-    assert start.link("0.0.0.0", 80, "t") == "http://box:80/?token=t"
-    assert start.link("::1", 80, None) == "http://[::1]:80/"
-    assert start.link("raft.example", 80, None) == "http://raft.example:80/"
+    assert server.link("0.0.0.0", 80, "t") == "http://box:80/?token=t"
+    assert server.link("::1", 80, None) == "http://[::1]:80/"
+    assert server.link("raft.example", 80, None) == "http://raft.example:80/"
 
 
 def test_startup_errors_are_one_line(runs: Path, capsys: pytest.CaptureFixture[str]) -> None:

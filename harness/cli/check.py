@@ -1,0 +1,240 @@
+"""The `check`, `export` and `report` commands.
+
+Modules that only some invocations need are imported late, because that takes longer than checking a short history.
+"""
+
+from __future__ import annotations
+
+import math
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+
+from raftstorm.checkers import library
+from raftstorm.checkers.formats import AUTO, READERS, read
+from raftstorm.checkers.formats.text import MOST_BYTES
+from raftstorm.checkers.history import History, HistoryError
+from raftstorm.checkers.times import ORDERS
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, results_option
+from raftstorm.harness.cli.output import echo, echo_json
+from raftstorm.harness.cli.spinner import waiting
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
+from raftstorm.harness.run.checking.history_file import JudgeOptions, judge_file
+from raftstorm.harness.run.checking.history_source import Source, history_files, read_source
+from raftstorm.results.errors import StoreError
+from raftstorm.results.store import RunFolder, find, is_run, write_atomically
+from raftstorm.results.summary import summary
+
+STANDARD_INPUT = "-"
+EXPORTED = "jepsen-edn"
+
+
+def _seconds(context: click.Context, parameter: click.Parameter, value: float) -> float:
+    """Refuses nan, which click accepts as a number in range."""
+    if math.isnan(value):
+        raise click.BadParameter("nan is not a number of seconds.")
+    return value
+
+
+@click.command()
+@click.argument("path", metavar="PATH")
+@click.option(
+    "--model",
+    metavar="NAME|FILE.py",
+    help=f"The model to check against: {', '.join(library.MODELS)}, a Maelstrom workload, or a Python file with a "
+    "custom model.  [default: inferred]",
+)
+@click.option("--format", "format_", default=AUTO, help=f"auto, {', '.join(READERS)}.  [default: auto]")
+@click.option("--initial", help="The object's initial value, as JSON.  [default: depends on the model]")
+@click.option(
+    "--expect",
+    metavar="LEVEL",
+    help="The isolation level that transactions must satisfy.  [default: strict-serializable]",
+)
+@click.option(
+    "--keyed/--no-keys",
+    default=None,
+    help="Whether values are written as [key value].  [default: inferred]",
+)
+@click.option(
+    "--nil-reads",
+    type=click.Choice(["value", "nothing"]),
+    help="What a read of nil means: the object was empty (value), or the result was not recorded (nothing).  "
+    "[default: as the file declares; otherwise unknown if it matters]",
+)
+@click.option(
+    "--order",
+    type=click.Choice(ORDERS),
+    help="What to trust if timestamps contradict the order of the lines.  [default: both must give the same verdict]",
+)
+@click.option(
+    "--time-limit",
+    type=click.FloatRange(min=0, min_open=True),
+    default=TIME_LIMIT_S,
+    callback=_seconds,
+    show_default=True,
+    help="Seconds that each checker may take before its verdict is unknown.",
+)
+@click.option(
+    "--jobs",
+    type=click.IntRange(min=1),
+    help="Maximum number of processes that check keys in parallel.  [default: one per CPU for large histories]",
+)
+@checker_option
+@click.option("--explain", is_flag=True, help="Show each counterexample's operations on a timeline.")
+@click.option("--out", type=click.Path(path_type=Path), help="Write an HTML report to this file.")
+@results_option
+@json_option
+@debug_option
+def check(
+    path: str,
+    model: str | None,
+    format_: str,
+    initial: str | None,
+    expect: str | None,
+    keyed: bool | None,
+    nil_reads: str | None,
+    order: str | None,
+    time_limit: float,
+    jobs: int | None,
+    checker: list[str] | None,
+    explain: bool,
+    out: Path | None,
+    results: Path,
+    as_json: bool,
+    debug: bool,
+) -> None:
+    """Check a stored run, a history file, a Jepsen or Maelstrom store directory, or standard input (-).
+
+    \b
+    raftstorm check latest                                     the newest stored run
+    raftstorm check history.edn --model cas-register           a history from Jepsen
+    raftstorm check operations.csv --model my_model.py         against your own model
+    raftstorm check - --model list-append --json < elle.edn    print the verdict as JSON
+    """
+    options = JudgeOptions(
+        model=model,
+        format=format_,
+        initial=library.DEFAULT if initial is None else _json(initial),
+        expect=expect,
+        keyed=keyed,
+        order=order,
+        nil_reads_say_nothing=None if nil_reads is None else nil_reads == "nothing",
+        time_limit_s=time_limit,
+        jobs=jobs,
+    )
+    with waiting("checking"):
+        verdict, history, report_path = _check(path, options, results, checker or [])
+    write_error: StoreError | None = None
+    if out is not None:
+        from raftstorm.results.report import render_history
+
+        try:
+            report_path = render_history(out, verdict, history)
+        except StoreError as error:
+            write_error = error
+    echo(summary(verdict, report_path), err=as_json)
+    if explain and verdict["anomalies"]:
+        from raftstorm.results.anomaly_text import explain as explained
+
+        echo("\n" + explained(verdict, history), err=as_json)
+    if as_json:
+        echo_json(verdict)
+    if write_error is not None:  # reported last, so that the verdict is not lost
+        raise write_error
+    raise click.exceptions.Exit(EXIT_CODES[Verdict(verdict["verdict"])])
+
+
+def _check(
+    path: str, options: JudgeOptions, results: Path, checkers: Sequence[str]
+) -> tuple[dict[str, Any], History, Path | None]:
+    """Only checking a stored run without --model updates its verdict."""
+    is_file = _is_history(path)
+    if checkers and (is_file or options.model is not None):
+        raise BadInput("--checker applies only to a stored run, without --model.")
+    if not is_file and options.model is not None and not Path(path).exists() and not (results / path).exists():
+        raise BadInput(f"There is no file {path}, and no run of that name in {results}.")
+    if is_file or options.model is not None:
+        source = _read(path, results)
+        return *judge_file(source.name, source.data, options, source.workload), None
+    folder = find(results, path)
+    options.reject_model_options(stored_run=True)
+    from raftstorm.harness.run.checking.stored_run import check_run
+
+    verdict = check_run(folder, time_limit_s=options.time_limit_s, jobs=options.jobs, checkers=checkers)
+    return verdict, _stored_history(folder), folder.report_path
+
+
+def _stored_history(folder: RunFolder) -> History:
+    """Returns an empty history if the file is missing or corrupt; the verdict reports that."""
+    try:
+        return folder.history()
+    except (StoreError, HistoryError):
+        return History([])
+
+
+def _is_history(path: str) -> bool:
+    """Returns True if the path names a standalone history rather than a stored run."""
+    return path == STANDARD_INPUT or (not is_run(Path(path)) and bool(history_files(Path(path))))
+
+
+def _read(path: str, results: Path) -> Source:
+    try:
+        if path == STANDARD_INPUT:
+            return Source("standard input", sys.stdin.buffer.read(MOST_BYTES + 1))
+        return read_source(Path(path) if _is_history(path) else find(results, path).history_path)
+    except OSError as error:
+        raise BadInput(f"{error.filename or path} cannot be read: {error.strerror}.") from error
+
+
+def _json(text: str) -> Any:
+    try:
+        return msgspec.json.decode(text)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise BadInput(f"--initial takes a JSON value, such as 0, null or '\"text\"', not {text!r}.") from error
+
+
+@click.command()
+@click.argument("path", metavar="RUN|FILE")
+@click.option("--format", "format_", default=EXPORTED, show_default=True, help="The output format.")
+@click.option("--key", help="Write only the operations on this key, and leave the key out.")
+@click.option("--keyed/--no-keys", default=None, help="Whether values are written as [key value], as for check.")
+@click.option("--out", type=click.Path(path_type=Path), help="The file to write.  [default: standard output]")
+@results_option
+@debug_option
+def export(
+    path: str, format_: str, key: str | None, keyed: bool | None, out: Path | None, results: Path, debug: bool
+) -> None:
+    """Write a history in the format that Knossos and Elle read. `raftstorm docs checking` describes it."""
+    if format_ != EXPORTED:
+        raise BadInput(f"Histories cannot be written as {format_!r}, only as {EXPORTED}.")
+    source = _read(path, results)
+    try:
+        history, _ = read(source.data, keyed=keyed)
+        from raftstorm.checkers.formats.export import jepsen_edn
+
+        data = b"".join(jepsen_edn(history, key=key))
+    except HistoryError as error:
+        raise BadInput(f"{source.name} cannot be written as {format_}: {error}.") from error
+    if out is None:
+        click.echo(data, nl=False)
+    else:
+        write_atomically(out, data)
+
+
+@click.command()
+@click.argument("run", metavar="RUN", default="latest")
+@results_option
+@debug_option
+def report(run: str, results: Path, debug: bool) -> None:
+    """Render a stored run's report.html again."""
+    from raftstorm.results.report import render
+
+    folder: RunFolder = find(results, run)
+    echo(str(render(folder.path)))

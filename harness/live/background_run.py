@@ -1,0 +1,58 @@
+"""Starts a live run in a separate process, so that it survives the terminal that controls it."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import IO, Final
+
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.live.control_client import Visitor
+from raftstorm.harness.run.config.experiment import Experiment, to_flags
+
+OPEN_S: Final = 30.0
+
+
+class Session:
+    """The process of a live run. The experiment must already have a name and a seed."""
+
+    def __init__(self, experiment: Experiment) -> None:
+        assert experiment.name is not None
+        self.folder = Path(experiment.results) / experiment.name
+        self.is_virtual = experiment.cluster == "sim"
+        self._output: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - open for the whole run
+        self._process = subprocess.Popen(
+            [sys.executable, "-m", "raftstorm", "run", *to_flags(experiment)],
+            stdin=subprocess.DEVNULL,
+            stdout=self._output,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,  # survives a terminal hangup
+        )
+
+    def visitor(self) -> Visitor:
+        """Connects once the control socket is open. Raises CannotRun with the run's error if it exits first."""
+        deadline_s = time.monotonic() + OPEN_S
+        while True:
+            try:
+                return Visitor(self.folder)
+            except CannotRun:
+                if self._process.poll() is not None or time.monotonic() > deadline_s:
+                    raise CannotRun(self.said().splitlines()[-1].removeprefix("raftstorm: ")) from None
+                time.sleep(0.02)
+
+    def interrupt(self) -> None:
+        """Sends SIGINT. The first stops the run gracefully, and the second aborts it."""
+        self._process.send_signal(signal.SIGINT)
+
+    def said(self) -> str:
+        """Returns everything that the process has printed."""
+        self._output.seek(0)
+        return self._output.read().decode("utf-8", "replace").strip() or "The run exited without output."
+
+    def wait(self) -> int:
+        """Waits for the process and returns its exit code."""
+        return self._process.wait()

@@ -1,0 +1,216 @@
+"""Serves the control socket, through which other processes control and watch a run in progress.
+
+The server has its own thread, so that it also responds while the run is being checked. Commands execute on the run's
+event loop. See docs/reference/control-protocol.md for the messages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Final, Self
+
+import msgspec
+
+from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.live.control_socket import MOST_BYTES, NAME, reachable
+
+HANG_UP_S: Final = 1.0
+MOST_UNREAD_BYTES: Final = 8 * 1024 * 1024
+"""A subscriber that falls this far behind is disconnected."""
+MOST_PAST: Final = 300
+"""The number of events replayed to a new subscriber."""
+
+Obey = Callable[[Sequence[str]], Coroutine[Any, Any, Mapping[str, Any]]]
+
+_encode: Final = msgspec.json.Encoder(enc_hook=str).encode
+
+
+class Request(msgspec.Struct):
+    do: list[str]
+    id: int | str | None = None
+
+
+class Door:
+    """A context manager for the socket. If the directory cannot hold a socket, the run continues without one."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="control", daemon=True)
+        self._listener: socket.socket | None = None
+        self._subscribers: set[asyncio.StreamWriter] = set()
+        self._past: deque[msgspec.Raw] = deque(maxlen=MOST_PAST)
+        self._client_tasks: set[asyncio.Task[None]] = set()
+        self._handler: Obey | None = None
+        self._handler_loop: asyncio.AbstractEventLoop | None = None
+        self._phase = "starting"
+        self.left_s: float | None = None
+        """The monotonic time of the last connect or disconnect, or None before the first client."""
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        with suppress(OSError):
+            self._listener = self._call(self._open())
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._call(self._close())
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+
+    def _call(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
+
+    @property
+    def guests(self) -> int:
+        """The number of connected clients."""
+        return len(self._client_tasks)
+
+    # Called from the run's thread.
+
+    def enter(self, phase: str) -> None:
+        """Announces a new phase of the run."""
+        self._phase = phase
+        self.tell({"event": "phase", "text": phase})
+
+    def steered_by(self, handler: Obey | None) -> None:
+        """Routes commands to a handler on the current event loop. With None, commands are refused."""
+        self._handler_loop = None if handler is None else asyncio.get_running_loop()
+        self._handler = handler
+
+    def tell(self, event: Mapping[str, Any]) -> None:
+        """Sends an event to all subscribers, and keeps it for later ones unless it is a status."""
+        self._loop.call_soon_threadsafe(self._broadcast, _encode(event), event["event"] != "status")
+
+    # Called on the server's thread.
+
+    async def _open(self) -> socket.socket:
+        listener = socket.socket(socket.AF_UNIX)
+        try:
+            # No client can connect before listen(), so the permissions are set in time.
+            with reachable(self._folder) as path:
+                listener.bind(f"{path}.new")
+                os.chmod(f"{path}.new", 0o600)
+                listener.listen()
+                os.rename(f"{path}.new", path)  # clients remove a socket that is not listening as stale
+        except OSError:
+            listener.close()
+            raise
+        listener.setblocking(False)
+        self._loop.add_reader(listener, self._accept, listener)
+        return listener
+
+    async def _close(self) -> None:
+        if self._listener is None:
+            return
+        self._loop.remove_reader(self._listener)
+        self._listener.close()
+        tasks = tuple(self._client_tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        with suppress(OSError):
+            (self._folder / NAME).unlink()
+
+    def _accept(self, listener: socket.socket) -> None:
+        """Accepts a client directly, because asyncio's servers leak connections that arrive while they close."""
+        try:
+            connection, _ = listener.accept()
+        except OSError:  # the client has already disconnected
+            return
+        connection.setblocking(False)
+        task = self._loop.create_task(self._serve(connection))
+        self._client_tasks.add(task)
+        task.add_done_callback(self._on_disconnect)
+        task.add_done_callback(lambda _: connection.close())  # the task may be cancelled before it starts
+        self.left_s = time.monotonic()
+
+    def _on_disconnect(self, task: asyncio.Task[None]) -> None:
+        self._client_tasks.discard(task)
+        self.left_s = time.monotonic()
+
+    async def _serve(self, connection: socket.socket) -> None:
+        reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_BYTES)
+        try:
+            async with asyncio.TaskGroup() as requests:  # a half-closed connection still gets its responses
+                async for line in self._lines(reader, writer):
+                    requests.create_task(self._respond(line, writer))
+        except asyncio.CancelledError:
+            pass
+        finally:
+            self._subscribers.discard(writer)
+            await _close_connection(writer)
+
+    async def _lines(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> AsyncIterator[bytes]:
+        try:
+            while line := await reader.readline():
+                yield line
+        except ValueError:
+            self._send(writer, {"id": None, "error": f"The command exceeds {MOST_BYTES // 1024} KiB."})
+        except OSError:
+            pass
+
+    async def _respond(self, line: bytes, writer: asyncio.StreamWriter) -> None:
+        try:
+            request = msgspec.json.decode(line, type=Request)
+        except msgspec.MsgspecError as error:
+            self._send(writer, {"id": None, "error": f'Invalid request ({error}). Example: {{"do": ["status"]}}'})
+            return
+        try:
+            response = await self._dispatch(request.do, writer)
+        except RaftstormError as error:
+            response = {"error": str(error)}
+        except Exception as error:
+            response = {"error": f"Internal error: {type(error).__name__}: {error}"}
+        self._send(writer, {"id": request.id, **response})
+
+    async def _dispatch(self, words: Sequence[str], writer: asyncio.StreamWriter) -> Mapping[str, Any]:
+        if list(words) == ["watch"]:
+            self._subscribers.add(writer)
+            return {"text": self._phase, "phase": self._phase, "run": self._folder.name, "past": list(self._past)}
+        handler, loop = self._handler, self._handler_loop
+        if handler is None or loop is None:
+            if list(words) == ["status"]:
+                return {"text": self._phase, "status": None}
+            return {"error": f"The run does not accept commands during the phase {self._phase!r}."}
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(handler(words), loop))
+
+    def _send(self, writer: asyncio.StreamWriter, message: Mapping[str, Any]) -> None:
+        self._write(writer, _encode(message) + b"\n")
+
+    def _broadcast(self, event: bytes, keep: bool) -> None:
+        if keep:
+            self._past.append(msgspec.Raw(event))
+        for writer in tuple(self._subscribers):
+            self._write(writer, event + b"\n")
+
+    def _write(self, writer: asyncio.StreamWriter, line: bytes) -> None:
+        if writer.is_closing():
+            return
+        if writer.transport.get_write_buffer_size() > MOST_UNREAD_BYTES:
+            self._subscribers.discard(writer)
+            writer.transport.abort()
+            return
+        writer.write(line)
+
+
+async def _close_connection(writer: asyncio.StreamWriter) -> None:
+    """Flushes and closes a connection, or aborts it if the client is not reading."""
+    writer.close()
+    try:
+        async with asyncio.timeout(HANG_UP_S):
+            await writer.wait_closed()
+    except (OSError, TimeoutError):
+        writer.transport.abort()

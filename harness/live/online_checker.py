@@ -1,0 +1,134 @@
+"""A subprocess that checks a history while it is recorded, and prints the first anomaly as a control event.
+
+Checking a prefix gives no false positives. Invocations are recorded before they are sent, so nothing observed can come
+from an unrecorded operation, and pending operations count as indeterminate. Only the workloads' checkers run, since
+later events cannot undo their anomalies.
+
+To stay cheap, it drops registers that clients no longer use, and sleeps in proportion to the last round's CPU time.
+Other objects are kept: the loss of a lock may only show in other requests.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+import msgspec
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.events import Event
+from raftstorm.checkers.history import History
+from raftstorm.checkers.verdict import Anomaly, Verdict
+from raftstorm.harness import plugins
+from raftstorm.harness.run.checking.budgets import budgets
+from raftstorm.harness.run.checking.stored_run import stored_experiment, workload_results
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.runtime_tuning import tune_process
+from raftstorm.results.report.untrusted_values import plain
+from raftstorm.results.store import RunFolder
+
+SHARE: Final = 0.1
+"""The fraction of one core that checking may use."""
+LEAST_WAIT_S: Final = 1.0
+CHECKER_S: Final = 5.0
+"""Each checker's budget per round. Harder cases are left to the final check."""
+OF_REGISTERS: Final = ("read", "write", "cas")
+LEFT: Final = 10_000
+"""A register is dropped after this many events that do not involve it."""
+MOST_EVENTS: Final = 200_000
+"""Limits memory to about 500 MB."""
+
+
+class Growing:
+    """Follows a growing history file and holds the events that still need checking."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._rest = b""
+        self._decoder = msgspec.json.Decoder(Event)
+        self._last: dict[str, int] = {}
+        """The index of each key's last event."""
+        self._others: set[str] = set()
+        """The keys that are not registers."""
+        self._retired: set[str] = set()
+        self.events: list[Event] = []
+
+    def read(self) -> None:
+        """Reads the complete lines written since the last call."""
+        lines, newline, self._rest = (self._rest + self._file.read()).rpartition(b"\n")
+        for event in self._decoder.decode_lines(lines + newline):
+            if event.key not in self._retired:
+                self.events.append(event)
+                if event.key is not None:
+                    self._last[event.key] = event.index
+                    if event.f not in OF_REGISTERS:
+                        self._others.add(event.key)
+
+    def forget(self) -> None:
+        """Drops idle registers. Later operations on them are left to the final check."""
+        if not self.events:
+            return
+        before = self.events[-1].index - LEFT
+        if idle := {key for key, last in self._last.items() if last < before and key not in self._others}:
+            self._retired |= idle
+            self._last = {key: last for key, last in self._last.items() if key not in idle}
+            self.events = [event for event in self.events if event.key not in idle]
+
+
+def contradiction(experiment: Experiment, events: list[Event]) -> dict[str, Any] | None:
+    """Returns the first anomaly as a control event, or None."""
+    history = History(events)
+    workloads = [plugins.load("workload", name) for name in experiment.workload]
+    with budgets(CHECKER_S, len(events), jobs=1) as budget:
+        for result in workload_results(workloads, experiment, Recording(history), budget):
+            if result.verdict is Verdict.INVALID and result.anomalies:
+                return _anomaly_event(result.checker, result.anomalies[0], history)
+    return None
+
+
+def _anomaly_event(checker: str, anomaly: Anomaly, history: History) -> dict[str, Any]:
+    involved = set(anomaly.operations)
+    ended = [each.completion or each.invoke for each in history.operations if each.invoke.index in involved]
+    where = "" if anomaly.key is None else f" of {plain(anomaly.key, 40)}"
+    return {
+        "event": "contradiction",
+        "at_s": round(max((event.time for event in ended), default=history.events[-1].time) / 1e9, 3),
+        "text": f"{anomaly.kind}{where}: {plain(anomaly.text, 1200)}",
+        "checker": checker,
+        "kind": anomaly.kind,
+        "key": anomaly.key,
+    }
+
+
+def _check_continuously(folder: RunFolder) -> dict[str, Any]:
+    """Checks repeatedly until there is an event to report."""
+    experiment = stored_experiment(folder.run())
+    with folder.history_path.open("rb") as file:
+        tail = Growing(file)
+        while True:
+            began_s = time.process_time()
+            tail.read()
+            if tail.events and (found := contradiction(experiment, tail.events)):
+                return found
+            tail.forget()
+            if len(tail.events) > MOST_EVENTS:
+                text = "the history is too long to check during the run; it will be checked at the end"
+                return {"event": "unwatched", "text": text}
+            time.sleep(max(LEAST_WAIT_S, (time.process_time() - began_s) / SHARE))
+
+
+def _exit_with_parent() -> None:
+    """Exits when the run closes its end of standard input."""
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    tune_process()
+    os.nice(19)
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
+    print(msgspec.json.encode(_check_continuously(RunFolder(Path(sys.argv[1])))).decode(), flush=True)

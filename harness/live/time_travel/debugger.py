@@ -1,0 +1,379 @@
+"""Runs a simulation under interactive control. It uses no threads and no asyncio, so that it can fork.
+
+Before each event, the debugger decides whether to pause and read commands. A command either takes effect at once, or
+runs as a task in the virtual world while time advances.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Final, NoReturn
+
+import msgspec
+
+from raftstorm.harness.errors import BadInput, RaftstormError
+from raftstorm.harness.live.time_travel import inspection
+from raftstorm.harness.live.time_travel.advance import Answer, Course, Courses, later
+from raftstorm.harness.live.time_travel.breakpoints import Sight
+from raftstorm.harness.live.time_travel.checkpoints import NEVER, Moment, Past, Way
+from raftstorm.harness.live.time_travel.simulator_connection import Line
+from raftstorm.harness.live.time_travel.stepping_world import StandingWorld
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.steering import parser
+from raftstorm.harness.run.steering.controller import STOPPING, Steering, status_answer
+from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
+from raftstorm.harness.simulation.in_flight import InFlightMessages
+from raftstorm.harness.simulation.interactive_client import InteractiveClient
+from raftstorm.harness.simulation.simulate import Simulation
+from raftstorm.harness.world.virtual import NS
+
+Note = Callable[[Sequence[Moment], int], object]
+"""A callback that stores the state-changing commands so far and the current time."""
+
+
+class Player:
+    """First pauses at `opening`, or at the main phase. `save` lets a killed run be reopened where it was."""
+
+    def __init__(self, plan: Plan, channel: Line, save: Note, opening: Way | None = None) -> None:
+        experiment = plan.experiment
+        assert experiment.seed is not None
+        self._channel = channel
+        self._save = save
+        self._world = StandingWorld(experiment.seed, experiment.forks, self._before_event)
+        self.post = InFlightMessages()
+        self.simulation = Simulation(plan, self.post, world=self._world, steered=True)
+        self._client = InteractiveClient(self.simulation.cluster, plan.workloads)
+        self._observer = Sight(self.simulation, self.post, self._client)
+        self._stepper = Courses(self._world, self._observer, self._status, channel.has_input)
+        self._checkpoints = Past()
+        self._commands: tuple[Moment, ...] = ()
+        """Every command that has advanced or changed the simulation."""
+        self._saved: tuple[int, int] | None = None
+        """The command count and time last saved, or None if they are out of date."""
+        self._to_replay: deque[Moment] = deque()
+        """The commands left to replay during a seek."""
+        self._seeking = False
+        """True during a seek, when no events are published."""
+        self._advance = Course(self._is_ready, self._ready_response) if opening is None else self._seek(opening)
+        self._phases = 0
+        self._findings = 0
+        self._ending = False
+        """True once `stop` has been executed or replayed."""
+        self._detached = False
+        """True once no more commands are read."""
+        self._finished = False
+
+    @property
+    def by_hand(self) -> list[Moment]:
+        """The commands that changed the simulation."""
+        return [command for command in self._commands if command.acts]
+
+    def play(self) -> None:
+        """Runs until `stop`. A simulation that has ended can still be inspected and rewound."""
+        self.simulation.run()
+        self._finished = True
+        if not self._detached:
+            self._seeking = False
+            self._publish_changes()
+            self._publish({"event": "phase", "text": "over"})
+            self._channel.send({"text": f"{self._end_message()}: use back or stop", "at_s": self._now_s})
+        while not self._detached:
+            self._advance = self._read_commands()
+
+    def _end_message(self) -> str:
+        findings = self.simulation.outcome.findings
+        return f"the run has ended: {findings[-1].text}" if findings else "the run has ended"
+
+    # Between two events.
+
+    def _before_event(self) -> None:
+        if self._world.events >= self._checkpoints.due:
+            target = self._checkpoints.take(self._commands, self._world.events, self._world.now())
+            if target is not None:
+                self._advance = self._seek(target)
+        self._publish_changes()
+        while True:
+            self._replay_due_commands()
+            if not self._advance.done():
+                return
+            self._pause()
+            self._advance = self._read_commands()
+
+    def _replay_due_commands(self) -> None:
+        while self._to_replay and self._to_replay[0].event == self._world.events:
+            command = self._to_replay.popleft()
+            self._world.pass_to(command.at_ns)
+            self._commands = (*self._commands, command)
+            if command.acts:
+                self._apply(command.do)
+
+    def _pause(self) -> None:
+        advance = self._advance
+        if self._world.due_ns > advance.until_ns:
+            self._world.pass_to(advance.until_ns)
+        response = advance.response()
+        if "error" in response and advance.rewind_on_error:
+            self._undo_last_command(response)
+        if self._seeking:
+            self._seeking = False
+            self._publish({"event": "back", "at_s": self._now_s, "text": response.get("text", "back")})
+            self._publish({"event": "phase", "text": self._phase})
+        if self._controller is not None:
+            self._publish({"event": "status", "at_s": self._now_s, **self._status()})
+        self._channel.send({**response, "at_s": self._now_s})
+
+    def _read_commands(self) -> Course:
+        """Executes commands until one of them advances time."""
+        while True:
+            self._save_position()
+            words = msgspec.json.decode(self._channel.receive(), type=list[str])
+            try:
+                result = self._execute(words)
+            except RaftstormError as error:
+                result = {"error": str(error)}
+            if isinstance(result, Course):
+                return result
+            self._channel.send({**result, "at_s": self._now_s})
+
+    def _save_position(self) -> None:
+        """Saves the position after each state-changing command, and otherwise once per virtual second."""
+        count, now = len(self._commands), self._world.now()
+        if (
+            self._saved is None
+            or (self._commands and self._commands[-1].acts and count > self._saved[0])
+            or (now - self._saved[1] > NS)
+        ):
+            self._saved = count, now
+            self._save(self.by_hand, now)
+
+    def _publish_changes(self) -> None:
+        """Publishes new phases, leaders and invariant violations."""
+        outcome = self.simulation.outcome
+        if len(outcome.phases) > self._phases:
+            self._phases = len(outcome.phases)
+            name = outcome.phases[-1]["name"]
+            self._publish({"event": "phase", "text": name})
+            if name == "main" and self._controller is not None:
+                self._controller.listen(self._publish)
+                self._controller.listen(self._observer.record_election)
+                self._controller.polls_leader = False
+                if self._ending:
+                    self._controller.finish()
+        if self._phase == "main" and self._controller is not None and (leader := self._observer.leader):
+            self._controller.observe_leader(*leader)
+        if len(outcome.findings) > self._findings:
+            self._findings = len(outcome.findings)
+            self._publish({"event": "finding", "at_s": self._now_s, "text": outcome.findings[-1].text})
+
+    def _publish(self, event: Answer) -> None:
+        if not self._seeking:
+            self._channel.send(event)
+
+    def _is_ready(self) -> bool:
+        return self._phase == "main" and self._world.due_ns > self._world.now()
+
+    def _ready_response(self) -> Answer:
+        return {"text": f"paused at {self._now_s:.3f} s"}
+
+    @property
+    def _phase(self) -> str:
+        phases = self.simulation.outcome.phases
+        return phases[-1]["name"] if phases else "starting"
+
+    @property
+    def _now_s(self) -> float:
+        return round(self._world.now() / NS, 6)
+
+    @property
+    def _controller(self) -> Steering | None:
+        conductor = self.simulation.conductor
+        return None if conductor is None else conductor.steering
+
+    # Commands.
+
+    def _execute(self, words: Sequence[str]) -> Answer | Course:
+        if not words:
+            raise BadInput(parser.NO_COMMAND)
+        verb, *rest = words
+        if verb in _UNLOGGED:
+            return _UNLOGGED[verb](self, rest)
+        if verb not in self._verbs and not verb.startswith("-") and not self._finished:
+            if self._controller is None:
+                raise BadInput(f"{verb!r} is not available before the first leader is elected.")
+            raise parser.unknown(verb, self._verbs, "command")
+        if self._finished:
+            if verb == "stop":
+                return self._end()
+            return {"error": "The run has ended: use back or stop.", "ended": True}
+        advance = self._check(verb, rest)
+        command = Moment(self._world.events, self._world.now(), tuple(words), acts=advance is None)
+        self._commands = (*self._commands, command)
+        return self._end() if verb == "stop" else advance or self._apply(words)
+
+    def _check(self, verb: str, rest: Sequence[str]) -> Course | None:
+        """Validates a command, and returns its advance if it only moves time. Raises BadInput."""
+        if verb == "run":
+            return self._stepper.run(rest)
+        if verb == "step":
+            return self._step(rest)
+        if verb == "ask":
+            self._client.check(rest)
+        elif verb in _MESSAGE_COMMANDS:
+            self._numbers(verb, rest)
+        return None
+
+    @property
+    def _verbs(self) -> list[str]:
+        others = [] if self._controller is None else self._controller.verbs
+        return list(dict.fromkeys(["run", "step", *_UNLOGGED, "ask", *_MESSAGE_COMMANDS, "stop", *others]))
+
+    def _apply(self, words: Sequence[str]) -> Answer | Course:
+        """Applies a state-changing command. This must be deterministic, since seeks replay it."""
+        verb, *rest = words
+        if verb == "ask":
+            return {"text": self._client.ask(rest, self._on_client_response)}
+        if verb in _MESSAGE_COMMANDS:
+            action, done = _MESSAGE_COMMANDS[verb]
+            messages = [self.post.letter(number) for number in self._numbers(verb, rest)]
+            for message in messages:
+                action(self.post, message.number)
+            return {"text": "\n".join(f"{done}: {message}" for message in messages)}
+        if verb == "stop":
+            return self._stop()
+        if verb == "heal":
+            self.post.let_go()
+        return self._steer(words)
+
+    def _on_client_response(self, text: str) -> None:
+        self._publish({"event": "answer", "at_s": self._now_s, "text": text})
+
+    def _numbers(self, verb: str, rest: Sequence[str]) -> list[int]:
+        if not rest or not all(word.isdigit() for word in rest):
+            raise BadInput(f"{verb} takes one or more message numbers: `messages` lists them.")
+        return [self.post.letter(int(word)).number for word in dict.fromkeys(rest)]
+
+    def _steer(self, words: Sequence[str]) -> Course:
+        steering, world = self._controller, self._world
+        assert steering is not None
+        response: Answer = {}
+        began = world.now()
+
+        async def obey() -> None:
+            try:
+                response.update(await steering.obey(words))
+            except RaftstormError as error:
+                response["error"] = str(error)
+            except Exception as error:
+                response["error"] = f"Internal error: {type(error).__name__}: {error}"
+
+        def respond() -> Answer:
+            if "text" in response and (passed := world.now() - began):
+                response["text"] += later(passed)
+            return response
+
+        task = world.spawn(obey(), name="by-hand")
+        return Course(lambda: task.done() and world.due_ns > world.now(), respond, rewind_on_error=True)
+
+    def _stop(self) -> Answer:
+        self._ending = True
+        self.post.let_go()
+        if self._controller is not None and self._phase == "main":
+            self._controller.finish()
+        return {"text": STOPPING} if self._controller is None else self._controller.stop_response()
+
+    def _end(self) -> Course:
+        """Handles `stop` by running the simulation to its end."""
+        self._detached = True
+        self._channel.send({"text": "checking the history"} if self._finished else self._stop())
+        return Course(lambda: False, dict)
+
+    # Time.
+
+    def _step(self, rest: Sequence[str]) -> Course:
+        parser.check_alone("step", rest)
+        return self._stepper.until("message")
+
+    def _back(self, rest: Sequence[str]) -> Answer:
+        if not rest:
+            if not self._commands:
+                raise BadInput("There is no command to take back. To rewind by time, use back 1s.")
+            last = self._commands[-1]
+            self._undo_last_command({"text": f"rewound to {last.at_ns / NS:.3f} s, just before: {' '.join(last.do)}"})
+        seconds = parser.duration(rest[0])
+        at_ns = self._world.now() - round(seconds * NS)
+        if seconds <= 0 or at_ns < 0 or len(rest) > 1:
+            raise BadInput(f"back takes up to {self._now_s:g} s, or no argument to take back the last command.")
+        commands = tuple(command for command in self._commands if command.at_ns <= at_ns)
+        self._checkpoints.rewind(Way(commands, NEVER, at_ns, {"text": f"rewound to {at_ns / NS:.3f} s"}))
+
+    def _undo_last_command(self, response: Answer) -> NoReturn:
+        """Rewinds to just before the last command."""
+        *commands, last = self._commands
+        self._checkpoints.rewind(Way(tuple(commands), last.event, last.at_ns, response))
+
+    def _seek(self, target: Way) -> Course:
+        """Replays from this checkpoint up to the target."""
+        self._to_replay = deque(target.commands[len(self._commands) :])
+        self._seeking = True
+        self._saved = None
+        world = self._world
+
+        def done() -> bool:
+            return not self._to_replay and (world.events >= target.event or world.due_ns > target.at_ns)
+
+        return Course(done, lambda: target.response, target.at_ns)
+
+    # Inspection.
+
+    def _status(self, rest: Sequence[str] = ()) -> Answer:
+        parser.check_alone("status", rest)
+        if self._controller is None:
+            return {"text": f"{self._now_s:.3f} s: {self._phase}", "status": None, "finished": self._finished}
+        return status_answer({**self._controller.status(), "nodes": inspection.standing(self.simulation.cluster)})
+
+    def _words(self, rest: Sequence[str] = ()) -> Answer:
+        parser.check_alone("words", rest)
+        others = {} if self._controller is None else _run_synchronously(self._controller.obey(["words"]))
+        return {**others, "text": ", ".join(self._verbs), "verbs": self._verbs}
+
+    def _help(self, rest: Sequence[str]) -> Answer:
+        return {"text": help_text(rest, self._words().get("kinds", {}), simulated=True)}
+
+    def _messages(self, rest: Sequence[str]) -> Answer:
+        parser.check_alone("messages", rest)
+        return inspection.messages(self.post)
+
+    def _look(self, rest: Sequence[str]) -> Answer:
+        return inspection.nodes(self.simulation.cluster, self.post, rest)
+
+    def _digest(self, rest: Sequence[str]) -> Answer:
+        parser.check_alone("digest", rest)
+        return {"text": inspection.digest(self.simulation, self.post)}
+
+
+def _run_synchronously(coroutine: Coroutine[Any, Any, Answer]) -> Answer:
+    """Returns the result of a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as finished:
+        response: Answer = finished.value
+        return response
+    raise AssertionError("the coroutine suspended")
+
+
+_UNLOGGED: Final[dict[str, Callable[[Player, Sequence[str]], Answer]]] = {
+    "back": Player._back,
+    "digest": Player._digest,
+    **dict.fromkeys(HELP_COMMANDS, Player._help),
+    "look": Player._look,
+    "messages": Player._messages,
+    "status": Player._status,
+    "words": Player._words,
+}
+"""Commands that are not logged, because they only inspect or rewind."""
+_MESSAGE_COMMANDS: Final[dict[str, tuple[Callable[[InFlightMessages, int], None], str]]] = {
+    "hold": (InFlightMessages.hold, "held"),
+    "drop": (InFlightMessages.drop, "dropped"),
+    "deliver": (InFlightMessages.deliver, "delivered"),
+}

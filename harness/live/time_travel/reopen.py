@@ -1,0 +1,82 @@
+"""Reopens a stored simulated run just before its first anomaly, by replaying its seed and commands."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from importlib.metadata import version
+from typing import Any
+
+import msgspec
+
+from raftstorm.checkers.history import HistoryError
+from raftstorm.checkers.wording import plainly
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.live.time_travel.checkpoints import NEVER, Moment, Way
+from raftstorm.harness.live.time_travel.simulator_connection import Wanted
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.errors import StoreError
+from raftstorm.results.format_versions import written_by
+from raftstorm.results.store import RunFolder
+
+
+class _StoredSimulation(msgspec.Struct):
+    """The `simulation` object of run.json."""
+
+    asked: Experiment
+    findings: list[dict[str, Any]] = []
+    by_hand: tuple[Moment, ...] = ()
+    stood_ns: int | None = None
+    """Where the run was last paused, if it was killed."""
+
+
+def stored_run(folder: RunFolder, into: RunFolder, command: str) -> Wanted:
+    """Builds the request that replays `folder` as the new run `into`. Raises BadInput."""
+    run = folder.run()
+    if "simulation" not in run:
+        raise BadInput(f"{folder.name} was not simulated: only a run in virtual time (--cluster sim) can be opened.")
+    try:
+        stored = msgspec.convert(run["simulation"], _StoredSimulation)
+    except msgspec.ValidationError as error:
+        raise BadInput(f"{folder.name} cannot be replayed by this version: {plainly(error)}.") from error
+    target = _seek_target(folder, run, stored)
+    if run.get("version") != version("raftstorm"):
+        target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"
+    return Wanted(stored.asked, str(into.path.resolve()), command, target)
+
+
+def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> Way:
+    """Chooses the first that exists of: the point of a kill, the first anomaly, the last command, and the start."""
+    if stored.stood_ns is not None:
+        return Way(stored.by_hand, NEVER, stored.stood_ns, {"text": "paused where the run was killed"})
+    at_ns, why = min(_anomaly_times(folder, stored), default=(None, ""))
+    if at_ns is not None:
+        before = tuple(command for command in stored.by_hand if command.at_ns <= at_ns)
+        return Way(before, NEVER, at_ns, {"text": f"paused just before: {why}"})
+    paused = {"text": "paused; this run has no anomalies"}
+    if stored.by_hand:
+        *earlier, last = stored.by_hand
+        return Way(tuple(earlier), last.event, last.at_ns, paused)
+    return Way((), NEVER, _main_ns(run), paused)
+
+
+def _main_ns(run: Mapping[str, Any]) -> int:
+    begins: int = next((phase["begin"] for phase in run.get("phases", []) if phase["name"] == "main"), 0)
+    return begins
+
+
+def _anomaly_times(folder: RunFolder, stored: _StoredSimulation) -> Iterator[tuple[int, str]]:
+    """Yields the time just before each anomaly, and its description."""
+    for finding in stored.findings:
+        yield finding["time"] - 1, finding["text"]
+    anomalies = [each for each in (folder.verdict() or {}).get("anomalies", ()) if each.get("operations")]
+    if not anomalies:
+        return
+    try:
+        events = folder.history().events
+    except (StoreError, HistoryError):
+        return
+    began = {event.index: event.time for event in events}
+    for anomaly in anomalies:
+        times = [began[index] for index in anomaly["operations"] if index in began]
+        if times:
+            yield max(times) - 1, anomaly["text"]

@@ -1,0 +1,35 @@
+"""The page that compares two runs: the rows of `raftstorm compare` and a shared timeline."""
+
+from __future__ import annotations
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftstorm.harness.serve.rendering import rendered
+from raftstorm.harness.serve.run_store import Shelf
+from raftstorm.results.compare import compare, read_side
+from raftstorm.results.errors import StoreError
+from raftstorm.results.store import RunFolder
+
+
+def comparison(request: Request) -> Response:
+    one, other = (read_side(folder) for folder in _selected_runs(request))
+    locations = request.query_params.getlist("run")
+    return rendered(request, "compare.html.j2", sides=(one, other), locations=locations, parts=compare(one, other))
+
+
+def courses(request: Request) -> Response:
+    """Returns both timelines as JSON. The page loads them separately because they require the full histories."""
+    from raftstorm.results.compare.timeline import course
+
+    data = [course(folder.path) for folder in _selected_runs(request)]
+    return Response(msgspec.json.encode(data), media_type="application/json")
+
+
+def _selected_runs(request: Request) -> tuple[RunFolder, RunFolder]:
+    store: Shelf = request.app.state.store
+    locations = request.query_params.getlist("run")
+    if len(locations) != 2:
+        raise StoreError("Select exactly two runs to compare.")
+    return store.asked(locations[0]), store.asked(locations[1])

@@ -1,0 +1,110 @@
+"""The list of distinct failures across all runs and nightly results, and the page for each failure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+from urllib.parse import urlencode
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response
+
+from raftstorm.harness.serve.rendering import rendered
+from raftstorm.harness.serve.run_list import rows
+from raftstorm.harness.serve.run_store import Missing, Shelf
+from raftstorm.results.failure import Failure
+from raftstorm.results.index import Filters, Known
+from raftstorm.results.nightly.history import FailureHistory, failure_histories
+
+MOST_RUNS: Final = 200
+
+
+class Seen(NamedTuple):
+    """A failure's occurrences in individual runs, nightly runs, or both."""
+
+    failure: Failure
+    runs: Known | None
+    nights: FailureHistory | None
+
+    @property
+    def text(self) -> str:
+        return max(self._sources, key=lambda one: one.last_seen).text
+
+    @property
+    def first_seen(self) -> str:
+        return min(one.first_seen for one in self._sources)
+
+    @property
+    def last_seen(self) -> str:
+        return max(one.last_seen for one in self._sources)
+
+    @property
+    def times(self) -> int:
+        """The number of runs that showed the failure."""
+        return (len(self.runs.runs) if self.runs else 0) + (self.nights.seen if self.nights else 0)
+
+    @property
+    def address(self) -> str:
+        return urlencode(msgspec.structs.asdict(self.failure))
+
+    @property
+    def _sources(self) -> list[Known | FailureHistory]:
+        return [one for one in (self.runs, self.nights) if one is not None]
+
+
+class Group(NamedTuple):
+    """The failures of one system that violate the same invariant."""
+
+    clearest: Seen
+    others: list[Seen]
+
+
+def failures(request: Request) -> Response:
+    store: Shelf = request.app.state.store
+    with store.index() as index:
+        in_runs = index.failures()
+    return rendered(
+        request, "failures.html.j2", groups=_group_by_invariant(_merge(in_runs, failure_histories(store.all_nights())))
+    )
+
+
+def one_failure(request: Request) -> Response:
+    store: Shelf = request.app.state.store
+    query = request.query_params
+    failure = Failure(*(query.get(name, "") for name in Failure.__struct_fields__))
+    filters = Filters(system=failure.system, rule=failure.rule or failure.kind)
+    with store.index() as index:
+        in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]
+        names = {name for one in in_runs for name in one.runs[-MOST_RUNS:]}
+        found = [run for run in index.runs(filters) if run.name in names][::-1]
+    seen = _merge(in_runs, [one for one in failure_histories(store.all_nights()) if one.failure == failure])
+    if not seen:
+        raise Missing("No run has shown this failure.")
+    return rendered(
+        request,
+        "failure.html.j2",
+        seen=seen[0],
+        rows=rows(store, found, filters),
+        words=[],
+        first=False,
+        total=0,
+        shown=0,
+    )
+
+
+def _group_by_invariant(seen: Sequence[Seen]) -> list[Group]:
+    """Groups failures by invariant, if known. The most frequent one leads, and client-visible ones win ties."""
+    groups: dict[object, list[Seen]] = {}
+    for one in seen:
+        groups.setdefault((one.failure.system, one.failure.rule) if one.failure.rule else one.failure, []).append(one)
+    ranked = [sorted(own, key=lambda one: (-one.times, not one.failure.workload)) for own in groups.values()]
+    return [Group(first, others) for first, *others in ranked]
+
+
+def _merge(in_runs: Sequence[Known], in_nights: Sequence[FailureHistory]) -> list[Seen]:
+    """Merges the occurrences from both sources, most recent first."""
+    runs = {one.failure: one for one in in_runs}
+    nights = {one.failure: one for one in in_nights}
+    both = [Seen(failure, runs.get(failure), nights.get(failure)) for failure in [*dict.fromkeys([*runs, *nights])]]
+    return sorted(both, key=lambda one: one.last_seen, reverse=True)

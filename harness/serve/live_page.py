@@ -1,0 +1,95 @@
+"""The page of a run in progress, which streams events from its control socket to the browser.
+
+The page is read-only. Injecting faults requires the socket itself, whose file permissions authenticate the user.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+
+from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.live.control_socket import NAME
+from raftstorm.harness.live.screen.connection import Connection
+from raftstorm.harness.serve.rendering import rendered
+from raftstorm.harness.serve.run_page import folder
+from raftstorm.harness.serve.run_page import one_run as finished_run_page
+from raftstorm.results.index.entry import read
+from raftstorm.results.store import RunFolder
+
+WRITTEN_S: Final = 15.0
+"""A run in progress writes every second, so it is considered dead after this long."""
+JUDGED_S: Final = 600.0
+"""While a run is being checked it writes nothing, but still has its control socket."""
+SIGN_OF_LIFE_S: Final = 10.0
+
+
+def is_going_on(run: RunFolder) -> bool:
+    """Decides from file times: the run may be on another machine, and connecting would reset its idle timeout."""
+    files = (run.history_path, run.status_path, run.path / "run.json")
+    if (run.path / "verdict.json").exists():
+        return False
+    written = 0.0
+    for file in files:
+        with suppress(OSError):
+            written = max(written, file.stat().st_mtime)
+    return time.time() - written < (JUDGED_S if (run.path / NAME).exists() else WRITTEN_S)
+
+
+def one_run(request: Request) -> Response:
+    run = folder(request)
+    if run.name != request.path_params["run"] or not is_going_on(run):
+        return finished_run_page(request)
+    return rendered(request, "live.html.j2", run=read(run).entry, has_socket=(run.path / NAME).exists())
+
+
+async def events(request: Request) -> Response:
+    """Forwards the control socket's events as server-sent events."""
+    try:
+        connection = await Connection.to(folder(request).path)
+    except RaftstormError as error:
+        return Response(_encode_event({"event": "gone", "text": str(error)}), media_type="text/event-stream")
+    headers = {"X-Accel-Buffering": "no"}  # disables response buffering in proxies
+    return StreamingResponse(_stream_events(connection), media_type="text/event-stream", headers=headers)
+
+
+async def _stream_events(connection: Connection) -> AsyncIterator[bytes]:
+    queue: asyncio.Queue[dict[str, Any] | None] = asyncio.Queue()
+
+    async def listen() -> None:
+        async for event in connection.events():
+            queue.put_nowait(event)
+        queue.put_nowait(None)
+
+    listening = asyncio.create_task(listen())
+    try:
+        first = await connection.ask(["watch"])
+        yield _encode_event({"event": "phase", "text": first["phase"]})
+        for event in first["past"]:
+            yield _encode_event(event)
+        while True:
+            try:
+                async with asyncio.timeout(SIGN_OF_LIFE_S):
+                    event = await queue.get()
+            except TimeoutError:
+                yield b":\n\n"  # lets the server detect a closed connection
+                continue
+            if event is None:
+                break
+            yield _encode_event(event)
+    except RaftstormError:
+        pass  # the run has just ended
+    finally:
+        listening.cancel()
+    yield _encode_event({"event": "gone", "text": "The run has ended."})
+
+
+def _encode_event(event: dict[str, Any]) -> bytes:
+    return b"data: " + msgspec.json.encode(event) + b"\n\n"

@@ -1,0 +1,88 @@
+"""A finished run's page: its report in a frame, with comments next to it.
+
+The report may come from any machine, so it is sandboxed: its scripts run, but cannot reach our pages, cookies or the
+network. An injected script (static/bridge.js) keeps the report's view and the page's URL in sync.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+
+from raftstorm.harness.serve import request_params
+from raftstorm.harness.serve.rendering import HERE, rendered
+from raftstorm.harness.serve.run_store import Shelf, content
+from raftstorm.results.comments import add_comment, read_comments
+from raftstorm.results.errors import StoreError
+from raftstorm.results.index.entry import read
+from raftstorm.results.store import RunFolder
+
+REPORT_POLICY: Final = (
+    "sandbox allow-scripts allow-popups allow-downloads; default-src 'none'; script-src 'unsafe-inline'; "
+    "style-src 'unsafe-inline'; img-src data: blob:; font-src data:; base-uri 'none'; form-action 'none'; "
+    "frame-ancestors 'self'"
+)
+HEAD: Final = b"<head>"
+LOOKED_AT: Final = 4096
+
+
+def folder(request: Request) -> RunFolder:
+    """Returns the run named in the URL. Raises NotFound."""
+    store: Shelf = request.app.state.store
+    name, night = request.path_params["run"], request.path_params.get("night")
+    return store.run(name) if night is None else store.run_of_night(night, request.path_params["directory"], name)
+
+
+def one_run(request: Request) -> Response:
+    run = folder(request)
+    if run.name != request.path_params["run"]:  # latest
+        return RedirectResponse(f"../{run.name}/", 302)
+    return _page(request, run, "run.html.j2")
+
+
+def comments(request: Request) -> Response:
+    """Returns only the comments, for the page's periodic refresh."""
+    return _page(request, folder(request), "comments.html.j2")
+
+
+async def comment(request: Request) -> Response:
+    fields = await request_params.form(request)
+    pin = request_params.pin(fields)
+    add_comment(folder(request).path, fields.get("text", ""), by=fields.get("by", ""), **pin._asdict())
+    return RedirectResponse("comments" if "part" in fields else "./", 303)
+
+
+def _page(request: Request, run: RunFolder, template: str) -> Response:
+    pinned_comments = [(one, request_params.place(one)) for one in read_comments(run.path)]
+    parents = [request.path_params[name] for name in ("night", "directory") if name in request.path_params]
+    return rendered(
+        request, template, run=read(run).entry, pinned_comments=pinned_comments, location="/".join([*parents, run.name])
+    )
+
+
+def report(request: Request) -> Response:
+    """Serves the stored report, or renders one if the run has none yet."""
+    run = folder(request)
+    page = content(run.path, run.report_path.name) or _render_report(run)
+    before, head, rest = page[:LOOKED_AT].partition(HEAD)
+    html = b"".join([before, head, _bridge(), rest, page[LOOKED_AT:]]) if head else page
+    return HTMLResponse(html, headers={"Content-Security-Policy": REPORT_POLICY})
+
+
+def _render_report(run: RunFolder) -> bytes:
+    from raftstorm.results.report.page import page  # slow to import, and rarely needed
+    from raftstorm.results.report.run_data import read as material
+
+    try:
+        return page(material(run.path)).encode("utf-8", "replace")
+    except OSError as error:  # the run is being copied or removed
+        raise StoreError(f"The run {run.name} cannot be read: {error.strerror}.") from error
+
+
+@cache
+def _bridge() -> bytes:
+    """Returns the bridge script. It must precede the report's own security policy, which would block it."""
+    return b"<script>" + (HERE / "static" / "bridge.js").read_bytes() + b"</script>"

@@ -1,0 +1,60 @@
+"""Holding, dropping and delivering messages, and sending requests with `ask`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.harness.live.time_travel.simulation import Player, player
+
+
+def in_flight(simulation: Player, words: str) -> list[str]:
+    """Returns the ids of the in-flight messages that contain the text."""
+    return [str(each["id"]) for each in simulation.send(["messages"])["messages"] if words in each["text"]]
+
+
+def test_an_entry_that_one_follower_is_not_sent_is_committed_by_the_others(tmp_path: Path) -> None:
+    with player(tmp_path, nodes=3) as simulation:
+        simulation.execute("load 0")
+        simulation.execute("run 1s")
+        simulation.execute("ask leader write x 1")
+        while not (sent := in_flight(simulation, "AppendEntries: 1 from")):
+            simulation.execute("run 0.1ms")
+        dropped = simulation.execute(f"drop {sent[0]}")
+        assert dropped.startswith(f"dropped: {sent[0]}  ")
+        assert "ok, entry" in simulation.execute("run until answer")
+        logs = sorted(node["last"] for node in simulation.send(["look"])["nodes"])
+        assert logs[0] + 1 == logs[1] == logs[2]
+
+
+def test_a_held_message_arrives_when_it_is_delivered(tmp_path: Path) -> None:
+    with player(tmp_path, nodes=3) as simulation:
+        simulation.execute("load 0")
+        simulation.execute("run 1s")
+        simulation.execute("ask leader write x 1")
+        while len(sent := in_flight(simulation, "AppendEntries: 1 from")) < 2:
+            simulation.execute("run 0.1ms")
+        simulation.execute(f"hold {' '.join(sent)}")
+        simulation.execute("run 50ms")
+        assert in_flight(simulation, "AppendEntries: 1 from")[:2] == sent
+        assert simulation.execute(f"deliver {sent[0]}").startswith(f"delivered: {sent[0]}  ")
+        assert sent[0] not in in_flight(simulation, "")
+        assert "ok, entry" in simulation.execute("run until answer")
+        assert sent[1] in in_flight(simulation, "")
+        simulation.execute("heal")
+        assert sent[1] not in in_flight(simulation, "")
+
+
+def test_requests_that_make_no_sense_are_refused(tmp_path: Path) -> None:
+    with player(tmp_path, nodes=3) as simulation:
+        wrong = {
+            "ask": "ask takes a node and a request: ask n2 write x 5; ask leader read x.",
+            "ask n7 read x": "Unknown argument 'n7': did you mean 'n3'?",
+            "ask n1 again": "There is no earlier command to send again.",
+            "ask n1 write r1 5": "r1 belongs to a checked workload: use another key.",
+            "ask n1 write x": "Invalid request: the following arguments are required: value.",
+            "ask n1 write --help": "Invalid request: usage: raftctl write ",
+        }
+        for words, sentence in wrong.items():
+            assert simulation.execute(words).startswith(sentence)
+        simulation.execute("ask n1 read r1")  # reading is free
+        assert "n1 -> you: ok" in simulation.execute("run until answer")

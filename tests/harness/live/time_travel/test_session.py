@@ -1,0 +1,230 @@
+"""Scripted live runs in the simulator are checked, stored, exported and reopened."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftstorm.checkers.history import decode
+from raftstorm.harness.cli.live import _live
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution import dispatch
+from raftstorm.harness.live.background_run import Session
+from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.results.store import RunFolder
+from raftstorm.testing import Cluster
+from tests.command import command
+from tests.harness.live.time_travel.test_travel import descendants, wait_gone
+
+SMALL = ("--cluster", "sim", "--nodes", "3")
+SCRIPT = """
+run 1s
+kill leader --for 2s     # the first leader
+run until leader changes
+clock n2 -30s --for 1s
+note "a second one", see issue #5
+run 4s
+"""
+
+
+def live(tmp_path: Path, script: str, *options: str) -> subprocess.CompletedProcess[str]:
+    """A session, with these lines as its input."""
+    started = [sys.executable, "-m", "raftstorm", "live", *options, "--results", str(tmp_path)]
+    return subprocess.run(started, input=script, capture_output=True, text=True, timeout=300, cwd=tmp_path)
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
+    """The results of a session named `first`, and what it printed."""
+    results = tmp_path_factory.mktemp("results")
+    done = live(results, SCRIPT, *SMALL, "--seed", "3", "--name", "first", "--rate", "20")
+    assert done.returncode in (0, 2), done.stderr
+    return results, done.stdout
+
+
+def test_a_script_is_executed_and_checked(stored: tuple[Path, str]) -> None:
+    results, printed = stored
+    responses = re.findall(r"^> (.*)\n((?:(?!>).*\n)*)", printed, re.MULTILINE)
+    assert [words for words, _ in responses] == [*SCRIPT.strip().splitlines(), "stop"]
+    assert "killed, pid 1 (h1, for 2 s)" in responses[1][1]
+    assert "leads term 2" in responses[2][1]
+    assert "restarted" in responses[5][1]
+    run = RunFolder(results / "first")
+    assert run.verdict() is not None
+    assert [phase["name"] for phase in run.run()["phases"]][:2] == ["waiting for a leader", "main"]
+
+
+def faults(folder: Path) -> list[tuple[int, str, object]]:
+    """Returns the time, kind and targets of each fault."""
+    events = [json.loads(line) for line in (folder / "history.jsonl").read_text().splitlines()]
+    return sorted(
+        (event["time"], event["f"], event["value"].get("targets"))
+        for event in events
+        if event["process"] == "nemesis" and event["type"] == "ok" and event["f"] != "heal"
+    )
+
+
+def test_its_schedule_plays_it_again(stored: tuple[Path, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    results, _ = stored
+    schedule = results / "story.toml"
+    assert command("schedule", "first", "--out", str(schedule), "--results", str(results)) == 0
+    recorded = re.search(r"^# raftstorm (run .*)$", schedule.read_text(), re.MULTILINE)
+    assert recorded is not None
+    monkeypatch.chdir(results)
+    assert command(*recorded[1].split(), "--name", "again", "--results", str(results)) in (0, 2)
+    assert faults(results / "again") == faults(results / "first")
+
+
+def test_it_opens_again_where_it_was_stopped_and_is_the_same_run(stored: tuple[Path, str]) -> None:
+    results, _ = stored
+    opened = live(results, "stop", "first", "--name", "opened")
+    assert "paused; this run has no anomalies" in opened.stdout, opened.stderr
+    first, again = (RunFolder(results / name).run()["simulation"] for name in ("first", "opened"))
+    assert again["digest"] == first["digest"]
+    assert again["by_hand"] == first["by_hand"]
+
+
+def test_a_run_that_failed_opens_just_before_its_contradiction(tmp_path: Path) -> None:
+    simulated = ["--cluster", "sim", "--seed", "2", "--rate", "30", "--name", "failed"]
+    assert command("run", *simulated, "--bug", "forget-vote", "--results", str(tmp_path)) == 1
+    script = "look\nrun until finding\nback 200ms\nrun 1s\n"
+    opened = live(tmp_path, script, "failed", "--name", "opened")
+    assert opened.returncode == 1, opened.stderr
+    why = "n3 starts again in term 1 with no vote, though it has voted for n2 there: "
+    why += "a node keeps its vote across restarts (Raft paper, figure 2)"
+    first, *responses = re.split(r"^> .*\n", opened.stdout, flags=re.MULTILINE)
+    assert first.endswith(f"paused just before: {why}\n")
+    assert all(why in response for response in (responses[1], responses[3]))
+    recorded, again = (RunFolder(tmp_path / name).run()["simulation"] for name in ("failed", "opened"))
+    assert again["findings"] == recorded["findings"]
+    assert again["digest"] == recorded["digest"]
+
+
+@pytest.mark.parametrize(
+    ("run", "sentence"),
+    [("real", "real was not simulated: only a run in virtual time (--cluster sim) can be opened."), ("none", "No run")],
+)
+def test_what_cannot_be_opened_is_refused(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], run: str, sentence: str
+) -> None:
+    (tmp_path / "real").mkdir()
+    (tmp_path / "real" / "run.json").write_text('{"format": 1, "options": {}, "seed": 1}')
+    assert command("live", run, "--results", str(tmp_path)) == 3
+    assert sentence in capsys.readouterr().err
+    assert [path.name for path in tmp_path.iterdir()] == ["real"]
+
+
+def test_an_election_is_reported_once(tmp_path: Path) -> None:
+    script = "run 1s\nkill leader --hold\nrun until leader changes\nundo\nrun 1s\n"
+    output = live(tmp_path, script, *SMALL, "--seed", "1").stdout
+    (report,) = re.findall(r"leads term 2(?!;)(.*)", output)
+    assert re.fullmatch(r", \d{3} ms after the kill", report)
+
+
+def test_ctrl_c_ends_it_in_order(tmp_path: Path) -> None:
+    started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
+    with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert "paused at" in process.stdout.readline()
+        process.send_signal(signal.SIGINT)
+        assert "> stop\n" in process.stdout
+        assert "Report: " in process.stdout.read()
+    assert process.returncode == 2  # too little was done to judge
+
+
+def test_ctrl_c_ends_it_in_order_and_at_once_while_time_goes_on(tmp_path: Path) -> None:
+    started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--name", "it", "--results", str(tmp_path)]
+    with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        process.stdin.write("run 600s\n")
+        process.stdin.flush()
+        assert "> run 600s\n" in process.stdout
+        process.send_signal(signal.SIGINT)
+        assert "Report: " in process.stdout.read()
+    assert decode((tmp_path / "it" / "history.jsonl").read_bytes()).events[-1].time < 60e9
+
+
+def test_disabled_random_faults_are_not_recorded(tmp_path: Path) -> None:
+    options = [*SMALL, "--seed", "1", "--rate", "20", "--nemesis", "partition", "--name", "calm"]
+    live(tmp_path, "heal\nrun 10s\n", *options)
+    assert '"fault":' not in (tmp_path / "calm" / "history.jsonl").read_text()
+    assert '"command"' not in (tmp_path / "calm" / "history.jsonl").read_text()
+
+
+def test_somebody_may_end_it_from_another_terminal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
+    with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert "paused at" in process.stdout.readline()
+        command("do", "run", "until", "commit", "--results", str(tmp_path))
+        assert "has committed entry 2" in capsys.readouterr().out
+        assert command("do", "stop", "--results", str(tmp_path)) == 2
+        assert "Report: " in process.stdout.read()
+
+
+def test_nothing_is_left_of_a_session_that_is_killed_and_it_opens_again(tmp_path: Path) -> None:
+    options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}
+    session = Session(dispatch.with_seed_and_name(build_experiment(options)))
+    with session.visitor() as visitor:
+        visitor.ask(["watch"])
+        next(event for event in visitor.events() if event["event"] == "still")
+        visitor.ask(["kill", "leader", "--hold"])
+        visitor.ask(["run", "8s"])
+        seen = visitor.ask(["look"])
+        pid = session._process.pid
+        below = descendants(pid)
+        assert len(below) > 2
+        os.kill(pid, signal.SIGKILL)
+        session.wait()
+        wait_gone(below)
+    session._output.close()
+    opened = live(tmp_path, "look\n", session.folder.name, "--name", "opened")
+    assert "paused where the run was killed" in opened.stdout, opened.stderr
+    assert seen["text"] in opened.stdout
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, CannotRun])
+def test_a_run_is_stopped_if_connecting_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: type[BaseException]
+) -> None:
+    interrupted: list[Session] = []
+
+    def visitor(session: Session) -> None:
+        raise error
+
+    def interrupt(session: Session) -> None:
+        session._process.kill()
+        session.wait()
+        session._output.close()
+        interrupted.append(session)
+
+    monkeypatch.setattr(Session, "visitor", visitor)
+    monkeypatch.setattr(Session, "interrupt", interrupt)
+    with pytest.raises(error):
+        _live(experiment=None, join=None, debug=False, cluster="sim", results=str(tmp_path))
+    assert len(interrupted) == 1
+
+
+def test_a_test_sleeps_as_long_as_it_wants_on_a_busy_machine() -> None:
+    cluster = object.__new__(Cluster)
+    cluster.is_virtual = True
+    now_s, asked = 3.5, []
+
+    def do(*words: str) -> dict[str, float]:
+        nonlocal now_s
+        if words[0] == "run":
+            asked.append(words[1])
+            now_s += min(400.0, float(words[1].removesuffix("s")))
+        return {"at_s": now_s}
+
+    cluster.do = do  # type: ignore[method-assign]
+    cluster.sleep(700.1)
+    assert (round(now_s, 6), asked) == (703.6, ["600.000000s", "300.100000s"])
