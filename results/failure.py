@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.results.cause.seen import SIMULATION, first_words
-from raftstorm.results.cause.stored import stored
+from raftstorm.results.cause.direct_violations import SIMULATION, first_words
+from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.report.untrusted_values import listing, mapping, mappings, plain
 
 

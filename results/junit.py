@@ -16,7 +16,7 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.cause.stored import stored
+from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.errors import StoreError
 from raftstorm.results.report.formatting import NOT_APPLICABLE, interrupted_words, outcome
 from raftstorm.results.report.untrusted_values import mapping, mappings, plain

@@ -12,7 +12,7 @@ from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.availability import RECOVERY, availability, by_kind, gap_text, share_text
-from raftstorm.results.cause.stored import stored
+from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.replay_command import replay_command
 from raftstorm.results.report.formatting import SYMBOLS, interrupted_words, outcome, worst_first
 from raftstorm.results.report.reads import Mode, modes

@@ -14,8 +14,8 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
+from benchmarks.situations.catalogue import SITUATIONS
 from benchmarks.situations.observer import met
-from benchmarks.situations.rules import RULES
 
 
 def main() -> int:
@@ -34,9 +34,9 @@ def main() -> int:
             if done % 20 == 0:
                 print(f"{done} of {options.runs} runs", file=sys.stderr, flush=True)
     print(f"| invariant | situation | in {options.runs} runs | times |\n|---|---|---|---|")
-    for situation, (invariant, text) in RULES.items():
+    for situation, (invariant, text) in SITUATIONS.items():
         print(f"| {invariant} | {text} | {runs[situation]} | {times[situation]} |")
-    return 0 if all(runs[situation] >= options.least for situation in RULES) else 1
+    return 0 if all(runs[situation] >= options.least for situation in SITUATIONS) else 1
 
 
 if __name__ == "__main__":

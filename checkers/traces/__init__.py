@@ -17,14 +17,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.traces.disks import with_sound_disks
+from raftstorm.checkers.traces.damaged_disks import with_sound_disks
+from raftstorm.checkers.traces.durability import lost_entries
 from raftstorm.checkers.traces.elections import broken_promises, two_leaders
-from raftstorm.checkers.traces.kept import lost_entries
 from raftstorm.checkers.traces.leaders import incomplete_leaders, shortened_logs
-from raftstorm.checkers.traces.lines import Traces
-from raftstorm.checkers.traces.members import different_members
+from raftstorm.checkers.traces.membership import different_members
+from raftstorm.checkers.traces.records import Traces
+from raftstorm.checkers.traces.revived_entries import revived_entries
 from raftstorm.checkers.traces.states import checkpoints, compared, different_snapshots, different_states, snapshots
-from raftstorm.checkers.traces.terms import revived_entries
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MOST_ANOMALIES = 10

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from raftstorm.checkers.traces.lines import START, Traces, records
+from raftstorm.checkers.traces.records import START, Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
 

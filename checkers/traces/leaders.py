@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from raftstorm.checkers.traces.lines import Traces, records
+from raftstorm.checkers.traces.records import Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
 

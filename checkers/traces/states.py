@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from raftstorm.checkers.traces.lines import Traces, records
+from raftstorm.checkers.traces.records import Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
 

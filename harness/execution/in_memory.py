@@ -13,7 +13,7 @@ from raftstorm.harness.run.checking.stored_run import incomplete_run_results, ru
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.driver.final_states import compare_states
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.stored import with_causes
+from raftstorm.results.cause.verdict_json import with_causes
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

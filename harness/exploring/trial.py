@@ -26,7 +26,7 @@ from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.script import Script
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.stored import with_causes
+from raftstorm.results.cause.verdict_json import with_causes
 from raftstorm.results.failure import (
     Failure,
     FailureGroup,

@@ -18,7 +18,7 @@ from raftstorm.harness.simulation.interface import (
 )
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.progress import Progress
-from raftstorm.harness.simulation.rules.seen import has_quorum
+from raftstorm.harness.simulation.rules.node_state import has_quorum
 from raftstorm.harness.simulation.snapshot_catch_up import SnapshotCatchUp
 from raftstorm.harness.simulation.transfers import Transfers
 from raftstorm.harness.world.virtual import NS

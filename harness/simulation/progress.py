@@ -15,7 +15,7 @@ from raftstorm.harness.simulation.interface import (
     RaftState,
 )
 from raftstorm.harness.simulation.machine import Machine
-from raftstorm.harness.simulation.rules.seen import has_quorum
+from raftstorm.harness.simulation.rules.node_state import has_quorum
 from raftstorm.harness.world.virtual import NS
 
 

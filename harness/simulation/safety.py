@@ -27,7 +27,7 @@ from raftstorm.harness.simulation.interface import (
     Snapshot,
 )
 from raftstorm.harness.simulation.rules import Rules
-from raftstorm.harness.simulation.rules.requests import Requests
+from raftstorm.harness.simulation.rules.required_responses import RequiredResponseChecker
 
 COMPLETE: Final = "leaders-are-complete"
 NEWEST: Final = 64
@@ -83,7 +83,7 @@ class Safety:
         self.committed: list[Committed] = []
         """The committed log. Entry i is at position i - 1."""
         self.rules = Rules(implementation, self.fail, self.note, self.committed)
-        self.requests = Requests(self.note)
+        self.requests = RequiredResponseChecker(self.note)
         self.steps = 0
         """The number of node inputs that have been checked."""
         self.hand_overs: set[tuple[str, int]] = set()

@@ -14,7 +14,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Cause, cause
 from raftstorm.results.cause.evidence import OBSERVING, Evidence, index_of, last_write, writes
-from raftstorm.results.cause.words import described, listed, of_operation
+from raftstorm.results.cause.formatting import describe_operation, join_names, operation_claim
 from raftstorm.results.report.untrusted_values import plain
 
 ONCE: Final = "retries-take-effect-once"
@@ -24,7 +24,7 @@ REQUESTS: Final = ("send", "add", "enqueue", "append")
 TIMES: Final = {2: "twice", 3: "three times"}
 
 
-def took_effect_again(operation: Operation, evidence: Evidence) -> Cause | None:
+def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects a read that shows the value of a retried request more than once."""
     if operation.f != "read" or operation.outcome is not EventType.OK or not isinstance(operation.value, list):
         return None
@@ -42,18 +42,18 @@ def took_effect_again(operation: Operation, evidence: Evidence) -> Cause | None:
     if value is None or times > len(sent) or len(sent) < 2:
         return None
     entries = sorted({at for other in sent if (at := index_of(other)) is not None})
-    where = f", as entries {listed([f'{at:,}' for at in entries])}" if len(entries) == times else ""
+    where = f", as entries {join_names([f'{at:,}' for at in entries])}" if len(entries) == times else ""
     key = "" if operation.key is None else f" of {plain(operation.key, 40)}"
     return cause(
         ONCE,
         [
-            of_operation(f"request {plain(value, 40)}{key} was sent {_times(len(sent))}", sent[0]),
-            of_operation(f" and took effect {_times(times)}{where}", operation),
+            operation_claim(f"request {plain(value, 40)}{key} was sent {_times(len(sent))}", sent[0]),
+            operation_claim(f" and took effect {_times(times)}{where}", operation),
         ],
     )
 
 
-def answered_as_two(operation: Operation, evidence: Evidence) -> Cause | None:
+def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects two attempts of one request that were acknowledged with different log indexes."""
     index, session = index_of(operation), _session(operation)
     if operation.f not in REQUESTS or operation.outcome is not EventType.OK or index is None or session is None:
@@ -66,14 +66,14 @@ def answered_as_two(operation: Operation, evidence: Evidence) -> Cause | None:
             return cause(
                 ONCE,
                 [
-                    of_operation(f"{name} took effect as entry {index_of(first):,}", first),
-                    of_operation(f" and, sent again, as entry {index_of(second):,}", second),
+                    operation_claim(f"{name} took effect as entry {index_of(first):,}", first),
+                    operation_claim(f" and, sent again, as entry {index_of(second):,}", second),
                 ],
             )
     return None
 
 
-def answered_for_another(operation: Operation, evidence: Evidence) -> Cause | None:
+def response_of_another_command(operation: Operation, evidence: Evidence) -> Cause | None:
     """Two commands were acknowledged as one entry, and all nodes have the same entry there."""
     index = index_of(operation)
     if operation.f in OBSERVING or operation.outcome is not EventType.OK or index is None:
@@ -85,10 +85,13 @@ def answered_for_another(operation: Operation, evidence: Evidence) -> Cause | No
     refused = next((command for command in (first, second) if command.f == "cas" and not command.matched), None)
     if refused is not None:
         entry = second if refused is first else first
-        text = f"{described(refused)} was answered without an entry of its own: entry {index:,}, which it named, is"
-        return cause(IN_ORDER, [of_operation(text, refused), of_operation(f" {described(entry)}", entry)])
-    text = f"{described(first)} and {described(second)} were both acknowledged as entry {index:,}"
-    return cause(OWN_ENTRY, [of_operation(text, second), of_operation(", which can only be one of them", first)])
+        text = f"{describe_operation(refused)} was answered without an entry of its own: "
+        text += f"entry {index:,}, which it named, is"
+        return cause(
+            IN_ORDER, [operation_claim(text, refused), operation_claim(f" {describe_operation(entry)}", entry)]
+        )
+    text = f"{describe_operation(first)} and {describe_operation(second)} were both acknowledged as entry {index:,}"
+    return cause(OWN_ENTRY, [operation_claim(text, second), operation_claim(", which can only be one of them", first)])
 
 
 def _is_same(one: Operation, other: Operation) -> bool:
@@ -123,7 +126,9 @@ def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None
     return cause(
         IN_ORDER,
         [
-            of_operation(f"{other.node} let {described(operation)} match at entry {index:,}", operation),
-            of_operation(f", though {described(before)} had replaced that at entry {index_of(before):,}", before),
+            operation_claim(f"{other.node} let {describe_operation(operation)} match at entry {index:,}", operation),
+            operation_claim(
+                f", though {describe_operation(before)} had replaced that at entry {index_of(before):,}", before
+            ),
         ],
     )

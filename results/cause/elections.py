@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Cause, cause
 from raftstorm.results.cause.evidence import Evidence, end_of
-from raftstorm.results.cause.nodes import Life, Moment, Reign
-from raftstorm.results.cause.words import listed, of_trace
+from raftstorm.results.cause.formatting import join_names, trace_claim
+from raftstorm.results.cause.node_timelines import Leadership, NodeTimeline, TraceState
 
 COMPLETE: Final = "voters-compare-logs"
 ONE_VOTE: Final = "one-vote-a-term"
@@ -21,7 +21,7 @@ KEPT: Final = "votes-are-kept"
 QUORUM: Final = "elected-by-a-quorum"
 
 
-class Wrong(NamedTuple):
+class WrongElection(NamedTuple):
     """An election that should have failed."""
 
     time: int
@@ -42,7 +42,7 @@ class Elections:
         end = end_of(operations, self._evidence)
         return next((election.why for election in self.found if election.time <= end), None)
 
-    def _outdated_winners(self) -> Iterator[Wrong]:
+    def _outdated_winners(self) -> Iterator[WrongElection]:
         """Yields elections in which a voter's log was more up to date than the winner's."""
         for leadership in self._evidence.reigns:
             candidate = _candidate_state(self._timelines[leadership.node], leadership)
@@ -53,9 +53,9 @@ class Elections:
                 # A voter that knows the leader may already have its entries.
                 if candidate is None or vote is None or vote.leader is not None or not _is_better(vote, candidate):
                     continue
-                yield Wrong(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
+                yield WrongElection(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
 
-    def _double_votes(self) -> Iterator[Wrong]:
+    def _double_votes(self) -> Iterator[WrongElection]:
         """Yields terms with two leaders and a node that voted for both."""
         for one, other in combinations(self._evidence.reigns, 2):
             if one.term != other.term or one.node == other.node:
@@ -63,10 +63,10 @@ class Elections:
             for timeline in self._timelines.values():
                 first, second = _vote(timeline, one), _vote(timeline, other)
                 if first is not None and second is not None:
-                    yield Wrong(max(one.begin, other.begin), _double_vote_cause(first, second))
+                    yield WrongElection(max(one.begin, other.begin), _double_vote_cause(first, second))
                     break
 
-    def _minority_winners(self) -> Iterator[Wrong]:
+    def _minority_winners(self) -> Iterator[WrongElection]:
         """Yields leaders for which a majority cannot have voted."""
         for leadership in self._evidence.reigns:
             voters = leadership.elected.voters
@@ -78,30 +78,30 @@ class Elections:
                 if name == leadership.node or _may_have_voted(self._timelines[name], leadership)
             ]
             if len(possible_voters) <= len(voters) // 2:
-                yield Wrong(leadership.begin, _minority_cause(leadership, possible_voters, len(voters)))
+                yield WrongElection(leadership.begin, _minority_cause(leadership, possible_voters, len(voters)))
 
 
-def _vote(timeline: Life, leadership: Reign) -> Moment | None:
+def _vote(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
     """The first line that shows the node's vote for this leader."""
     return next(
         (state for state in timeline.moments if (state.term, state.vote) == (leadership.term, leadership.node)), None
     )
 
 
-def _candidate_state(timeline: Life, leadership: Reign) -> Moment | None:
+def _candidate_state(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
     """Returns the leader's state as a candidate, before it appended its first entry."""
     candidacies = (state for state in timeline.moments if (state.term, state.role) == (leadership.term, "candidate"))
     return next(candidacies, None)
 
 
-def _is_better(voter: Moment, candidate: Moment) -> bool:
+def _is_better(voter: TraceState, candidate: TraceState) -> bool:
     """Compares logs by last term, then by length (Raft paper, 5.4.1)."""
     if voter.last_term is None or candidate.last_term is None:
         return False
     return (voter.last_term, voter.last_index) > (candidate.last_term, candidate.last_index)
 
 
-def _may_have_voted(timeline: Life, leadership: Reign) -> bool:
+def _may_have_voted(timeline: NodeTimeline, leadership: Leadership) -> bool:
     """Returns False only if the node's trace proves that it did not vote for this leader."""
     later = timeline.after(leadership.begin)
     if later is None or later.term > leadership.term:
@@ -109,41 +109,45 @@ def _may_have_voted(timeline: Life, leadership: Reign) -> bool:
     return later.term == leadership.term and later.vote == leadership.node
 
 
-def _outdated_winner_cause(leadership: Reign, candidate: Moment, vote: Moment) -> Cause:
+def _outdated_winner_cause(leadership: Leadership, candidate: TraceState, vote: TraceState) -> Cause:
     own = f"up to entry {vote.last_index:,} of term {vote.last_term}"
     its = f"{leadership.node}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
     return cause(
         COMPLETE,
         [
-            of_trace(
+            trace_claim(
                 f"{vote.node} voted for {leadership.node} in term {leadership.term}, though its own log went {own}",
                 vote,
             ),
-            of_trace(f" and {its}", candidate),
-            of_trace(f", and {leadership.node} was elected", leadership.elected),
+            trace_claim(f" and {its}", candidate),
+            trace_claim(f", and {leadership.node} was elected", leadership.elected),
         ],
     )
 
 
-def _double_vote_cause(first: Moment, second: Moment) -> Cause:
+def _double_vote_cause(first: TraceState, second: TraceState) -> Cause:
     first, second = sorted((first, second), key=lambda vote: vote.time)
     restarted = first.pid != second.pid
     then = ", and when it had started again" if restarted else ", and then"
     return cause(
         KEPT if restarted else ONE_VOTE,
         [
-            of_trace(f"{first.node} voted for {first.vote} in term {first.term}", first),
-            of_trace(f"{then} for {second.vote} too, so that both led it", second),
+            trace_claim(f"{first.node} voted for {first.vote} in term {first.term}", first),
+            trace_claim(f"{then} for {second.vote} too, so that both led it", second),
         ],
     )
 
 
-def _minority_cause(leadership: Reign, possible_voters: Sequence[str], voters: int) -> Cause:
-    who = f"nobody but {possible_voters[0]} itself" if len(possible_voters) == 1 else f"only {listed(possible_voters)}"
+def _minority_cause(leadership: Leadership, possible_voters: Sequence[str], voters: int) -> Cause:
+    who = (
+        f"nobody but {possible_voters[0]} itself"
+        if len(possible_voters) == 1
+        else f"only {join_names(possible_voters)}"
+    )
     return cause(
         QUORUM,
         [
-            of_trace(
+            trace_claim(
                 f"{leadership.node} led term {leadership.term}, though of {voters} voters {who} voted for it",
                 leadership.elected,
             )

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.results.cause.nodes import Life, Moment, Reign, heard, lives
+from raftstorm.results.cause.node_timelines import Leadership, NodeTimeline, TraceState, heard, lives
 from raftstorm.results.report.faults import Fault, pair
 from raftstorm.results.report.untrusted_values import mapping, mappings, whole
 
@@ -47,7 +47,7 @@ class Evidence:
         return cls(history.operations, history.nemesis, end_ns, traces or {}, run or {}, statuses, logs or {})
 
     @cached_property
-    def lives(self) -> Mapping[str, Life]:
+    def lives(self) -> Mapping[str, NodeTimeline]:
         """The timeline of each node whose records can be aligned with the history."""
         return lives(self.traces, whole(self.run.get("mono_base_ns")), self.end_ns) or heard(self.statuses)
 
@@ -61,7 +61,7 @@ class Evidence:
         return [name for name in named if isinstance(name, str)] or sorted(self.traces)
 
     @cached_property
-    def reigns(self) -> Sequence[Reign]:
+    def reigns(self) -> Sequence[Leadership]:
         """All leaderships, sorted by term."""
         found = [leadership for timeline in self.lives.values() for leadership in timeline.reigns]
         return sorted(found, key=lambda leadership: (leadership.term, leadership.begin))
@@ -114,7 +114,7 @@ class Evidence:
         position = bisect_left(events, event)
         return newest[position - 1] if position else None
 
-    def committed_by(self, time: int) -> Moment | None:
+    def committed_by(self, time: int) -> TraceState | None:
         """The highest index that any node knew to be committed by then, with its node."""
         known = (timeline.committed_by(time) for timeline in self.lives.values())
         return max((state for state in known if state is not None), key=lambda state: state.commit, default=None)
@@ -147,7 +147,7 @@ class Evidence:
         one_log = all(len(hashes) == 1 for hashes in self._hashes.values())
         return one_log and bool(self.lives) and all(timeline.applied >= index for timeline in self.lives.values())
 
-    def vouched(self, operation: Operation) -> Reign | None:
+    def vouched(self, operation: Operation) -> Leadership | None:
         """Returns the leadership under which the operation was served, or None if that is ambiguous."""
         node = node_of(operation)
         if node is None or node not in self.lives:

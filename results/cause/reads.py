@@ -12,8 +12,14 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Cause, Claim, cause
 from raftstorm.results.cause.evidence import OBSERVING, Evidence, index_of, node_of, span_of
-from raftstorm.results.cause.nodes import Moment, Reign
-from raftstorm.results.cause.words import after_text, counted, cut_off_then, of_operation, of_trace
+from raftstorm.results.cause.formatting import (
+    format_duration,
+    isolation_claims,
+    operation_claim,
+    pluralize,
+    trace_claim,
+)
+from raftstorm.results.cause.node_timelines import Leadership, TraceState
 
 CONFIRMED: Final = "reads-are-confirmed"
 LEASE: Final = "leases-end-in-time"
@@ -21,7 +27,7 @@ OWN_COMMIT: Final = "reads-wait-for-a-commit"
 HOLDS_ALL: Final = "leaders-are-complete"
 
 
-class Late(NamedTuple):
+class StaleRead(NamedTuple):
     """A read that did not see everything that had been acknowledged before it was sent."""
 
     node: str
@@ -30,7 +36,7 @@ class Late(NamedTuple):
     """The log index of its state."""
     missed: int
     """The highest index that had been acknowledged."""
-    reign: Reign
+    reign: Leadership
     """The only leadership that can have authorized the read."""
 
 
@@ -49,16 +55,16 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     return cause(
         LEASE if lease else CONFIRMED,
         [
-            of_trace(old.node, old.elected),
-            *cut_off_then(old.node, begin, evidence),
-            of_operation(f" {action}{' by its lease' if lease else ''}", operation),
-            of_trace(f" as the leader of term {old.term}", old.elected),
-            of_trace(f" while {newer[-1].node} led term {newer[-1].term}", newer[-1].elected),
+            trace_claim(old.node, old.elected),
+            *isolation_claims(old.node, begin, evidence),
+            operation_claim(f" {action}{' by its lease' if lease else ''}", operation),
+            trace_claim(f" as the leader of term {old.term}", old.elected),
+            trace_claim(f" while {newer[-1].node} led term {newer[-1].term}", newer[-1].elected),
         ],
     )
 
 
-def _may_be_unconfirmed(reign: Reign, time: int, evidence: Evidence) -> bool:
+def _may_be_unconfirmed(reign: Leadership, time: int, evidence: Evidence) -> bool:
     """Returns False if the leader's trace shows that a quorum confirmed every read."""
     later = evidence.lives[reign.node].after(time)
     return later is None or later.unconfirmed != 0
@@ -79,18 +85,18 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     holds = elected.last_index >= known.commit
     count = known.commit - stale.saw
     unconfirmed = _unconfirmed_read(stale.reign, begin, end, evidence)
-    lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {counted(count, 'entry')}"
+    lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {pluralize(count, 'entry')}"
     answered = "answered a read" if stale.node == elected.node else f"let {stale.node} answer a read"
     claims: list[Claim] = [
-        of_operation(f"{elected.node} {answered}", operation),
-        of_trace(f" {after_text(end - elected.time)} after it was elected", elected),
-        *([of_trace(", without asking anybody", unconfirmed)] if unconfirmed else []),
-        of_trace(f"{lacked} that {_were(count)} committed", known),
+        operation_claim(f"{elected.node} {answered}", operation),
+        trace_claim(f" {format_duration(end - elected.time)} after it was elected", elected),
+        *([trace_claim(", without asking anybody", unconfirmed)] if unconfirmed else []),
+        trace_claim(f"{lacked} that {_were(count)} committed", known),
     ]
     return cause((CONFIRMED if unconfirmed else OWN_COMMIT) if holds else HOLDS_ALL, claims)
 
 
-def _unconfirmed_read(reign: Reign, begin: int, end: int, evidence: Evidence) -> Moment | None:
+def _unconfirmed_read(reign: Leadership, begin: int, end: int, evidence: Evidence) -> TraceState | None:
     """Returns the trace record that shows an unconfirmed read in this period, if any."""
     before, later = evidence.lives[reign.node].at(begin), evidence.lives[reign.node].after(end)
     if later is None or before is None or not later.unconfirmed:
@@ -103,7 +109,7 @@ def _were(count: int) -> str:
     return "was" if count == 1 else "were"
 
 
-def _stale_read(operation: Operation, evidence: Evidence) -> Late | None:
+def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
     """Returns None unless the read missed a write and exactly one leader can have authorized it."""
     node, index = node_of(operation), index_of(operation)
     asks = operation.f in OBSERVING and operation.outcome is EventType.OK
@@ -114,4 +120,4 @@ def _stale_read(operation: Operation, evidence: Evidence) -> Late | None:
     if missed is None or missed <= index:
         return None
     reign = evidence.vouched(operation)
-    return None if reign is None else Late(node, index, missed, reign)
+    return None if reign is None else StaleRead(node, index, missed, reign)

@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.checkers.wording import plainly
-from raftstorm.results.cause.stored import stored
+from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import Failure, ObservedFailure, failure, texts_by_failure, with_rules

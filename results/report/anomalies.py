@@ -13,7 +13,7 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.cause.claims import Cause
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.stored import looked_for, stored
+from raftstorm.results.cause.verdict_json import find_causes, stored
 from raftstorm.results.report.anomaly_diagram import Drawing, Scene, draw, faults_within, leaders_within, window
 from raftstorm.results.report.cycle_diagram import Ring, ring
 from raftstorm.results.report.faults import Fault
@@ -126,7 +126,7 @@ def causes_of(material: Material) -> Sequence[Cause]:
     evidence = Evidence(
         material.operations, nemesis, material.end_ns, material.traces, material.run, material.statuses, whole_logs
     )
-    return looked_for({**verdict, "anomalies": anomalies(material.verdict)}, evidence)
+    return find_causes({**verdict, "anomalies": anomalies(material.verdict)}, evidence)
 
 
 def tell(material: Material, scene: Scene, causes: Sequence[Cause] = ()) -> list[Contradiction]:

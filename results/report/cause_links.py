@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from raftstorm.results.cause.address import address
 from raftstorm.results.cause.claims import Cause
+from raftstorm.results.cause.evidence_links import address
 from raftstorm.results.report.untrusted_values import plain
 
 MOST_CHARACTERS: Final = 1200

@@ -22,7 +22,7 @@ from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.checking.history_source import load_model
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.stored import with_causes
+from raftstorm.results.cause.verdict_json import with_causes
 from raftstorm.results.sanitize import encodable
 
 

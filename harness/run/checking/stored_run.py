@@ -33,7 +33,7 @@ from raftstorm.harness.run.driver.final_states import compare_states
 from raftstorm.harness.system import System
 from raftstorm.harness.workload import Workload
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.stored import with_causes
+from raftstorm.results.cause.verdict_json import with_causes
 from raftstorm.results.errors import StoreError
 from raftstorm.results.format_versions import written_by
 from raftstorm.results.junit import write_junit

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from raftstorm.harness.simulation.bundled.expiry_checker import ExpiryChecker
+from raftstorm.harness.simulation.bundled.response_checker import ResponseChecker
+from raftstorm.harness.simulation.bundled.snapshot_checker import SnapshotChecker
 from raftstorm.harness.simulation.interface import Ledger
-from raftstorm.harness.simulation.rules.answers import Answers
-from raftstorm.harness.simulation.rules.denials import Denials
-from raftstorm.harness.simulation.rules.expiry import Expiry
-from raftstorm.harness.simulation.rules.states import States
+from raftstorm.harness.simulation.rules.definite_failures import DefiniteFailureChecker
 from raftstorm.node_image.raft import Entry, Snapshot
 
 
@@ -17,10 +17,10 @@ class KeyValueChecker:
     """Implements `ApplicationChecker` for the bundled node."""
 
     def __init__(self, ledger: Ledger, session_ttl_entries: int) -> None:
-        self._responses = Answers(ledger.note, ledger.committed, ledger.has_stored)
-        self._failures = Denials(ledger.note, ledger.committed)
-        self._expiry = Expiry(ledger.note, ledger.fastest_clock)
-        self._snapshots = States(ledger.fail, ledger.committed)
+        self._responses = ResponseChecker(ledger.note, ledger.committed, ledger.has_stored)
+        self._failures = DefiniteFailureChecker(ledger.note, ledger.committed)
+        self._expiry = ExpiryChecker(ledger.note, ledger.fastest_clock)
+        self._snapshots = SnapshotChecker(ledger.fail, ledger.committed)
         self._session_ttl_entries = session_ttl_entries
 
     def on_request(self, node: str, connection: int, request: dict[str, Any]) -> None:

@@ -13,8 +13,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation import interface
 from raftstorm.harness.simulation.bundled import messages
 from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
+from raftstorm.harness.simulation.bundled.instrumentation import instrumented, recovered_tail
 from raftstorm.harness.simulation.interface import CorruptStorage, Ledger, NodeSettings, Observations, Timing
-from raftstorm.harness.simulation.observed import instrumented, recovered_tail
 from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import ChangeRefused, Configuration, Entry, Raft

@@ -11,7 +11,7 @@ from raftstorm.harness.simulation.external import protocol
 from raftstorm.harness.simulation.external.session import AdapterSession, Configuration, Entry, Snapshot
 from raftstorm.harness.simulation.external.storage import Record, WriteAheadLog
 from raftstorm.harness.simulation.interface import COMMAND, CONFIGURATION, LEADER, Report
-from raftstorm.harness.simulation.rules.terms import Terms
+from raftstorm.harness.simulation.rules.log_terms import LogTerms
 
 
 class Ready(msgspec.Struct, frozen=True, gc=False):
@@ -38,7 +38,7 @@ class RaftMirror:
         self.applied_configuration = Configuration(frozenset(session.ids))
         self.pending_changes: list[Entry] = []
         """The configuration entries in the log that are not applied yet."""
-        self._terms = Terms.after_snapshot(0, 0)
+        self._terms = LogTerms.after_snapshot(0, 0)
         self._deferred: deque[tuple[int, list[Entry]]] = deque()
         """Commit indexes and entries of a sole voter that wait for its own sync."""
         self.durable_index = self._syncing_index = 0
@@ -104,7 +104,7 @@ class RaftMirror:
         return snapshot
 
     def _reset_to(self, snapshot: Snapshot) -> None:
-        self._terms = Terms.after_snapshot(snapshot.index, snapshot.term)
+        self._terms = LogTerms.after_snapshot(snapshot.index, snapshot.term)
         self.first_index = snapshot.index + 1
         self.applied_configuration = snapshot.configuration
         self.pending_changes = []

@@ -23,13 +23,13 @@ from raftstorm.harness.simulation.interface import (
     Report,
     Snapshot,
 )
-from raftstorm.harness.simulation.rules.commitment import Commitment
-from raftstorm.harness.simulation.rules.logs import Logs
-from raftstorm.harness.simulation.rules.members import Members
-from raftstorm.harness.simulation.rules.reads import Reads
-from raftstorm.harness.simulation.rules.seen import Outgoing, Seen
-from raftstorm.harness.simulation.rules.storage import Storage
-from raftstorm.harness.simulation.rules.votes import Votes
+from raftstorm.harness.simulation.rules.commitment import CommitmentChecker
+from raftstorm.harness.simulation.rules.durability import DurabilityChecker
+from raftstorm.harness.simulation.rules.elections import ElectionChecker
+from raftstorm.harness.simulation.rules.membership import MembershipChecker
+from raftstorm.harness.simulation.rules.node_state import NodeState, Outgoing
+from raftstorm.harness.simulation.rules.reads import ReadChecker
+from raftstorm.harness.simulation.rules.replication import ReplicationChecker
 
 _TO_A_LEADER: Final = frozenset({"append_response", "heartbeat_response", "snapshot_response"})
 _NO_MESSAGE: Final = ("", MessageSummary("other"))
@@ -45,19 +45,19 @@ class Rules:
         self._committed = committed
         self._summarize = implementation.codec.summarize
         self._is_application = APPLICATION in implementation.features
-        self._nodes: dict[str, Seen] = {}
+        self._nodes: dict[str, NodeState] = {}
         self._candidates: dict[int, set[str]] = {}
         self._received = _NO_MESSAGE
         """The sender and summary of the message that is being handled."""
         self._received_at = 0.0
         self.snapshot_chunks: dict[tuple[str, str], int] = {}
         """The number of snapshot messages sent, by leader and follower."""
-        self._elections = Votes(fail, note)
-        self._durability = Storage(fail)
-        self._replication = Logs(fail, may_rewrite=CONVENTIONS not in implementation.features)
-        self._commitment = Commitment(fail)
-        self._membership = Members(fail, self._committed_term, implementation.configuration_of)
-        self._reads = Reads(note)
+        self._elections = ElectionChecker(fail, note)
+        self._durability = DurabilityChecker(fail)
+        self._replication = ReplicationChecker(fail, may_rewrite=CONVENTIONS not in implementation.features)
+        self._commitment = CommitmentChecker(fail)
+        self._membership = MembershipChecker(fail, self._committed_term, implementation.configuration_of)
+        self._reads = ReadChecker(note)
 
     def _committed_term(self, index: int) -> int | None:
         return self._committed[index - 1].entry.term if 0 < index <= len(self._committed) else None
@@ -67,7 +67,7 @@ class Rules:
         previous = self._nodes.get(raft.id)
         if previous is not None:
             self._durability.check_recovered_log(previous, raft)
-        node = self._nodes[raft.id] = Seen(raft, lease_s)
+        node = self._nodes[raft.id] = NodeState(raft, lease_s)
         self._membership.check_active(node, raft)
 
     def on_replace(self, name: str) -> None:
@@ -144,7 +144,7 @@ class Rules:
             return ()
         return [(to, self._summarize(message)) for to, message in (*ready.messages, *ready.messages_after_sync)]
 
-    def _on_leader_ready(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def _on_leader_ready(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         self._replication.on_leader_ready(node, raft, ready)
         if node.leader_term != raft.term:
             self._elections.on_elected(node, raft)

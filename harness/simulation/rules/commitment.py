@@ -10,10 +10,10 @@ from raftstorm.harness.simulation.interface import (
     RaftState,
     Report,
 )
-from raftstorm.harness.simulation.rules.seen import Seen
+from raftstorm.harness.simulation.rules.node_state import NodeState
 
 
-class Commitment:
+class CommitmentChecker:
     def __init__(self, fail: Report) -> None:
         self._fail = fail
         self._matches: dict[int, dict[str, int]] = {}
@@ -28,7 +28,7 @@ class Commitment:
         if match > held.get(follower, 0):
             held[follower] = match
 
-    def on_commit(self, node: Seen, raft: RaftState) -> None:
+    def on_commit(self, node: NodeState, raft: RaftState) -> None:
         """Checks an advance of the leader's commit index."""
         index, term = raft.commit, raft.term
         entry_term = node.log.at(index)
@@ -41,7 +41,7 @@ class Commitment:
         if not node.is_quorum(holders):
             self._report_missing_quorum(node, raft, holders)
 
-    def _report_missing_quorum(self, node: Seen, raft: RaftState, holders: set[str]) -> None:
+    def _report_missing_quorum(self, node: NodeState, raft: RaftState, holders: set[str]) -> None:
         who = sorted(holders)
         details = {"node": raft.id, "term": raft.term, "index": raft.commit, "holders": who}
         what = f"{raft.id}, leading term {raft.term}, commits entry {raft.commit}"

@@ -16,23 +16,23 @@ from raftstorm.harness.simulation.interface import (
     Ready,
     Report,
 )
-from raftstorm.harness.simulation.rules.seen import Heard, Outgoing, Seen, has_quorum
+from raftstorm.harness.simulation.rules.node_state import LastResponse, NodeState, Outgoing, has_quorum
 
 
-class Reads:
+class ReadChecker:
     def __init__(self, note: Report) -> None:
         self._note = note
 
-    def on_response(self, node: Seen, follower: str, clocks: Clocks) -> None:
+    def on_response(self, node: NodeState, follower: str, clocks: Clocks) -> None:
         """Records that the leader received a response of any kind."""
         node.responses += 1
-        node.last_responses[follower] = Heard(node.responses, clocks.monotonic, clocks.wall)
+        node.last_responses[follower] = LastResponse(node.responses, clocks.monotonic, clocks.wall)
 
-    def on_request(self, node: Seen, read: Any) -> None:
+    def on_request(self, node: NodeState, read: Any) -> None:
         """Records that the leader received a read with this key."""
         node.pending_reads[read] = node.responses
 
-    def on_leader_ready(self, node: Seen, raft: RaftState, ready: Ready, outgoing: Outgoing) -> None:
+    def on_leader_ready(self, node: NodeState, raft: RaftState, ready: Ready, outgoing: Outgoing) -> None:
         """Checks the read indexes that a leader grants to itself and to followers."""
         for state in ready.reads:
             self._check_grant(node, raft, state.context, state.index)
@@ -40,7 +40,7 @@ class Reads:
             if message.kind == "read_index_response":
                 self._check_grant(node, raft, (follower, message.context), None if message.reject else message.index)
 
-    def check_freshness(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def check_freshness(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         """Checks that each read index covers everything committed before the read arrived."""
         for state in ready.reads:
             committed = node.read_floors.pop(state.context, 0)
@@ -52,7 +52,7 @@ class Reads:
                 details = {"term": raft.term, "index": state.index, "committed": committed}
                 self._note("reads-see-what-is-committed", what, node=raft.id, **details)
 
-    def _check_grant(self, node: Seen, raft: RaftState, read: Any, index: int | None) -> None:
+    def _check_grant(self, node: NodeState, raft: RaftState, read: Any, index: int | None) -> None:
         before = node.pending_reads.pop(read, None)
         if before is None or index is None:
             return
@@ -65,14 +65,14 @@ class Reads:
             what = f"{raft.id}, leading term {raft.term}, serves a read at entry {index}, but {who} has "
             self._note("reads-are-confirmed", f"{what}responded since the read arrived", **details, heard=sorted(since))
 
-    def _report_early_read(self, node: Seen, raft: RaftState, index: int) -> None:
+    def _report_early_read(self, node: NodeState, raft: RaftState, index: int) -> None:
         what = (
             f"{raft.id} serves a read at entry {index}, but its own term {raft.term} begins with entry "
             f"{node.term_start}, which it has not committed yet"
         )
         self._note("reads-wait-for-a-commit", what, node=raft.id, term=raft.term, index=index, own=node.term_start)
 
-    def on_lease_read(self, node: Seen, raft: RaftState, index: int, monotonic: float, wall: float) -> None:
+    def on_lease_read(self, node: NodeState, raft: RaftState, index: int, monotonic: float, wall: float) -> None:
         """Checks a lease under which the leader would serve a read at `index`."""
         if node.leader_term != raft.term:
             return
@@ -92,13 +92,13 @@ class Reads:
         if not node.is_quorum(recent) and not has_quorum(node.previous_configuration, recent):
             self._report_expired_lease(node, raft, monotonic, wall)
 
-    def lease_ends(self, node: Seen) -> float:
+    def lease_ends(self, node: NodeState) -> float:
         """The time, by the leader's monotonic clock, at which any lease that it may have is over."""
         last = _last_of_a_quorum(node)
         return inf if last is None else last.monotonic + node.lease_s
 
-    def _report_expired_lease(self, node: Seen, raft: RaftState, monotonic: float, wall: float) -> None:
-        last = _last_of_a_quorum(node) or Heard(0, monotonic, wall)
+    def _report_expired_lease(self, node: NodeState, raft: RaftState, monotonic: float, wall: float) -> None:
+        last = _last_of_a_quorum(node) or LastResponse(0, monotonic, wall)
         age_s = monotonic - last.monotonic
         set_back_s = age_s - (wall - last.wall)
         what = (
@@ -111,7 +111,7 @@ class Reads:
         self._note("leases-end-in-time", what, node=raft.id, term=raft.term, **times)
 
 
-def _last_of_a_quorum(node: Seen) -> Heard | None:
+def _last_of_a_quorum(node: NodeState) -> LastResponse | None:
     """Returns the oldest response of the most recent quorum, or None if there is none or none is needed."""
     last, responders = None, {node.raft.id}
     for name, response in sorted(node.last_responses.items(), key=lambda one: -one[1].monotonic):

@@ -8,10 +8,10 @@ from typing import Any, cast
 
 import pytest
 
+from raftstorm.checkers.raft_invariants import INVARIANTS, describe_violation
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.bundled.messages import summarize
 from raftstorm.harness.simulation.rules import Rules
-from raftstorm.harness.simulation.rules.stated import RULES, told
 from raftstorm.node_image.driver.effects import Clocks
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, HardState, Raft, ReadState, Ready, Role, Snapshot
 from raftstorm.node_image.raft.configurations import encode_configuration
@@ -70,7 +70,7 @@ class Scene:
     def _tell(self, rule: str, what: str, **details: Any) -> None:
         if not self.broken:  # what comes after the first one proves nothing
             self.broken.append(rule)
-            self.texts.append(told(rule, what))
+            self.texts.append(describe_violation(rule, what))
 
     def start(self, raft: FakeRaft, lease_s: float = 1.0) -> FakeRaft:
         self.rules.on_start(cast(Raft, raft), lease_s)
@@ -138,10 +138,10 @@ def scene() -> Scene:
 
 
 def test_violation_text_cites_statement_and_source() -> None:
-    assert told("one-vote-a-term", "n1 votes for n2 and for n3 in term 4") == (
+    assert describe_violation("one-vote-a-term", "n1 votes for n2 and for n3 in term 4") == (
         "n1 votes for n2 and for n3 in term 4: a node votes for at most one candidate in a term (Raft paper, 5.2)"
     )
-    for name, rule in RULES.items():
+    for name, rule in INVARIANTS.items():
         assert name == name.lower()
         assert rule.text == rule.text.strip(" .")
         assert rule.source.startswith(("Raft paper", "Ongaro's dissertation", "client protocol", "node protocol"))

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from benchmarks.situations.catalogue import SITUATIONS
 from benchmarks.situations.observer import Situations
-from benchmarks.situations.rules import RULES
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.simulation.machine import Machine
@@ -380,5 +380,5 @@ def test_a_situation(rule: str, matters: bool) -> None:
 
 
 def test_situations_refer_to_the_catalogue() -> None:
-    assert STORIES.keys() <= RULES.keys()
-    assert {invariant for invariant, _ in RULES.values()} <= INVARIANTS.keys()
+    assert STORIES.keys() <= SITUATIONS.keys()
+    assert {invariant for invariant, _ in SITUATIONS.values()} <= INVARIANTS.keys()

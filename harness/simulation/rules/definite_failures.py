@@ -15,7 +15,7 @@ RequestKey = tuple[str, int, Any]
 """The node, connection and id of a client request."""
 
 
-class Denials:
+class DefiniteFailureChecker:
     def __init__(self, note: Report, committed: Sequence[Committed]) -> None:
         self._note = note
         self._committed = committed

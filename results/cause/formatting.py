@@ -6,25 +6,25 @@ from collections.abc import Sequence
 
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Claim
-from raftstorm.results.cause.cuts import cut_off
 from raftstorm.results.cause.evidence import Evidence, span_of
-from raftstorm.results.cause.nodes import Moment
+from raftstorm.results.cause.isolation import find_isolation
+from raftstorm.results.cause.node_timelines import TraceState
 from raftstorm.results.report.untrusted_values import plain, show
 
 
-def after_text(nanoseconds: int) -> str:
+def format_duration(nanoseconds: int) -> str:
     """Formats a duration as "60 ms" or "1.2 s"."""
     if nanoseconds < 1_000_000_000:
         return f"{max(1, round(nanoseconds / 1e6))} ms"
     return f"{nanoseconds / 1e9:.1f} s"
 
 
-def at_text(nanoseconds: int, decimals: int = 1) -> str:
+def format_time(nanoseconds: int, decimals: int = 1) -> str:
     """Formats a time in the run as "58.1 s"."""
     return f"{nanoseconds / 1e9:.{decimals}f} s"
 
 
-def described(operation: Operation) -> str:
+def describe_operation(operation: Operation) -> str:
     """Returns a label such as "write 51 of r8" or "compare-and-set 3→4 of r8"."""
     value = operation.invoke.value
     if operation.f == "cas" and isinstance(value, list) and len(value) == 2:
@@ -34,29 +34,29 @@ def described(operation: Operation) -> str:
     return f"{what}{'' if operation.key is None else f' of {plain(operation.key, 40)}'}"
 
 
-def listed(names: Sequence[str]) -> str:
+def join_names(names: Sequence[str]) -> str:
     """Joins names as "n1, n2 and n3"."""
     return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
-def counted(count: int, what: str) -> str:
+def pluralize(count: int, what: str) -> str:
     plural = f"{what[:-1]}ies" if what.endswith("y") else f"{what}s"
     return f"{count:,} {what if count == 1 else plural}"
 
 
-def of_operation(text: str, operation: Operation) -> Claim:
+def operation_claim(text: str, operation: Operation) -> Claim:
     begin, end = span_of(operation)
     return Claim(text=text, time=begin, until=end, operation=operation.invoked, key=operation.key)
 
 
-def of_trace(text: str, state: Moment) -> Claim:
+def trace_claim(text: str, state: TraceState) -> Claim:
     return Claim(text=text, time=state.time, node=state.node, trace_line=state.line)
 
 
-def cut_off_then(node: str, time: int, evidence: Evidence) -> list[Claim]:
+def isolation_claims(node: str, time: int, evidence: Evidence) -> list[Claim]:
     """Returns a claim such as ", cut off since 58.1 s," if the node was isolated."""
-    cut = cut_off(node, time, evidence.faults, evidence.nodes)
+    cut = find_isolation(node, time, evidence.faults, evidence.nodes)
     if cut is None:
         return []
-    text = f", cut off since {at_text(cut.since)},"
+    text = f", cut off since {format_time(cut.since)},"
     return [Claim(text=text, time=cut.since, fault=cut.fault or None)]

@@ -8,47 +8,47 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.history import Operation
-from raftstorm.results.cause.answers import (
-    ANSWERED,
-    APPLIED,
-    ahead_of_its_state,
-    answered_before_commit,
-    behind_the_client,
-)
 from raftstorm.results.cause.claims import UNKNOWN, Cause
 from raftstorm.results.cause.commands import (
-    answered_as_two,
-    answered_for_another,
     compared_too_early,
-    took_effect_again,
+    conflicting_retry_responses,
+    executed_twice,
+    response_of_another_command,
 )
+from raftstorm.results.cause.direct_violations import PROPERTIES, from_node_checkers, from_simulator
 from raftstorm.results.cause.elections import Elections
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.lost import Losses
+from raftstorm.results.cause.lost_entries import Losses
 from raftstorm.results.cause.reads import HOLDS_ALL, deposed_leader, new_leader
-from raftstorm.results.cause.seen import PROPERTIES, by_checkers, by_simulator
-from raftstorm.results.cause.unknown import unknown
+from raftstorm.results.cause.responses import (
+    ANSWERED,
+    APPLIED,
+    acknowledged_before_commit,
+    read_behind_client,
+    read_index_ahead_of_state,
+)
+from raftstorm.results.cause.unexplained import unknown
 from raftstorm.results.report.untrusted_values import listing, mappings
 
 Rule = Callable[[Operation, Evidence], Cause | None]
 
 RULES: Final[Sequence[Rule]] = (
-    answered_before_commit,
-    behind_the_client,
+    acknowledged_before_commit,
+    read_behind_client,
     deposed_leader,
     new_leader,
-    ahead_of_its_state,
-    took_effect_again,
-    answered_as_two,
+    read_index_ahead_of_state,
+    executed_twice,
+    conflicting_retry_responses,
     compared_too_early,
-    answered_for_another,
+    response_of_another_command,
 )
 """Each rule examines one operation of an anomaly. All are conclusive, so the first match wins."""
 
 
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()})
 """Violations that corrupt state, and can therefore explain any other anomaly."""
-Told = Mapping[str, Any]
+AnomalyRecord = Mapping[str, Any]
 Found = dict[str, list[tuple[int, Cause]]]
 """Maps each invariant id to the positions and causes of the anomalies that it explains."""
 
@@ -57,17 +57,20 @@ def causes(anomalies: Iterable[Any], evidence: Evidence) -> list[Cause]:
     """Returns the causes of verdict.json's anomalies: the simulator's first, then by frequency, unknown last."""
     records, found, search = mappings(anomalies), Found(), _Search(evidence)
     remaining: Sequence[int] = range(len(records))
-    for explain in (by_simulator, search.why, by_checkers):
+    for explain in (from_simulator, search.why, from_node_checkers):
         remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)
     if remaining:
         found[UNKNOWN] = [(position, search.unknown(records[position])) for position in remaining]
-    seen = {cause.rule for anomaly in records if (cause := by_simulator(anomaly)) is not None}
+    seen = {cause.rule for anomaly in records if (cause := from_simulator(anomaly)) is not None}
     ordered = sorted(found, key=lambda rule: (rule not in seen, rule == UNKNOWN, -len(found[rule])))
     return [_merge(found[rule], records) for rule in ordered]
 
 
 def _explain_each(
-    positions: Iterable[int], explain: Callable[[Told], Cause | None], records: Sequence[Told], found: Found
+    positions: Iterable[int],
+    explain: Callable[[AnomalyRecord], Cause | None],
+    records: Sequence[AnomalyRecord],
+    found: Found,
 ) -> list[int]:
     """Adds the causes that `explain` finds to `found`, and returns the unexplained positions."""
     remaining = []
@@ -79,7 +82,7 @@ def _explain_each(
     return remaining
 
 
-def _attribute_remaining(remaining: Sequence[int], records: Sequence[Told], found: Found) -> Sequence[int]:
+def _attribute_remaining(remaining: Sequence[int], records: Sequence[AnomalyRecord], found: Found) -> Sequence[int]:
     """Attributes anomalies to a cause that corrupts state or explains others of their kind. Returns the rest."""
     for rule in sorted(found, key=lambda rule: -len(found[rule])):
         kinds = {records[position].get("kind") for position, _ in found[rule]}
@@ -95,7 +98,7 @@ class _Search:
         self._node_violations = (Losses(evidence), Elections(evidence))
         """Node-level violations, to which all later client-visible anomalies are attributed."""
 
-    def why(self, anomaly: Told) -> Cause | None:
+    def why(self, anomaly: AnomalyRecord) -> Cause | None:
         involved = self._involved(anomaly)
         for detector in self._node_violations:
             if (cause := detector.explain(involved)) is not None:
@@ -103,10 +106,10 @@ class _Search:
         candidates = (rule(operation, self._evidence) for rule in RULES for operation in reversed(involved))
         return next((cause for cause in candidates if cause is not None), None)
 
-    def unknown(self, anomaly: Told) -> Cause:
+    def unknown(self, anomaly: AnomalyRecord) -> Cause:
         return unknown(self._involved(anomaly), self._evidence)
 
-    def _involved(self, anomaly: Told) -> Sequence[Operation]:
+    def _involved(self, anomaly: AnomalyRecord) -> Sequence[Operation]:
         return self._evidence.operations(listing(anomaly.get("operations")))
 
 

@@ -6,23 +6,23 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.cause.answers import ahead_of_its_state, answered_before_commit, behind_the_client
 from raftstorm.results.cause.commands import (
-    answered_as_two,
-    answered_for_another,
     compared_too_early,
-    took_effect_again,
+    conflicting_retry_responses,
+    executed_twice,
+    response_of_another_command,
 )
 from raftstorm.results.cause.evidence import Evidence
+from raftstorm.results.cause.responses import acknowledged_before_commit, read_behind_client, read_index_ahead_of_state
 from tests.results.cause.story import done, story, was
 
 RULES = (
-    answered_before_commit,
-    behind_the_client,
-    ahead_of_its_state,
-    took_effect_again,
-    answered_as_two,
-    answered_for_another,
+    acknowledged_before_commit,
+    read_behind_client,
+    read_index_ahead_of_state,
+    executed_twice,
+    conflicting_retry_responses,
+    response_of_another_command,
     compared_too_early,
 )
 WRITE = done(100, 120, "write", 7, index=12)

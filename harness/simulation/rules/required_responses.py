@@ -24,7 +24,7 @@ _FROM_A_CANDIDATE: Final = frozenset({"pre_vote", "vote"})
 MARGIN_S: Final = 0.001
 
 
-class Requests:
+class RequiredResponseChecker:
     def __init__(self, note: Report) -> None:
         self._note = note
         self._heard: dict[str, tuple[RaftState, float]] = {}

@@ -20,7 +20,7 @@ from raftstorm.results.report.untrusted_values import plain, shorten, whole
 
 BEFORE_NS: Final = 500_000_000
 """Lines logged up to this long before the invocation are included."""
-MOST_CHARACTERS: Final = 120
+MAX_CHARACTERS: Final = 120
 _TIME: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d{1,6})?")
 _WARNING: Final = re.compile(
     r'"level":"(?:warn|error|fatal|panic)"|\[(?:WRN|ERR|FTL)\]|\b(?:WARN(?:ING)?|ERROR|FATAL)\b'
@@ -59,4 +59,4 @@ def _message(line: str) -> str:
     except msgspec.MsgspecError:
         parsed = None
     rest = line[max(found.end() for found in (_TIME.search(line), _WARNING.search(line)) if found) :]
-    return shorten(plain(parsed or rest.strip(" :]\t"), 1000), MOST_CHARACTERS)
+    return shorten(plain(parsed or rest.strip(" :]\t"), 1000), MAX_CHARACTERS)

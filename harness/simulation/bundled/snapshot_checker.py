@@ -20,7 +20,7 @@ from raftstorm.node_image.replica.machine import StateMachine
 KEPT: Final = 32
 
 
-class States:
+class SnapshotChecker:
     def __init__(self, fail: Report, committed: Sequence[Any]) -> None:
         self._fail = fail
         self._committed = committed

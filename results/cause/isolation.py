@@ -9,13 +9,13 @@ from raftstorm.results.report.faults import Fault
 from raftstorm.results.report.untrusted_values import listing, mapping
 
 
-class Cut(NamedTuple):
+class Isolation(NamedTuple):
     fault: str
     """The id of the partition that completed the isolation."""
     since: int
 
 
-def cut_off(node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str]) -> Cut | None:
+def find_isolation(node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str]) -> Isolation | None:
     """None if the node could reach a quorum, both ways, at that time."""
     partitions = [fault for fault in faults if fault.kind == "partition" and fault.effective]
     if not _is_isolated(node, time, partitions, nodes):
@@ -27,7 +27,7 @@ def cut_off(node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str])
         if not _is_isolated(node, change, partitions, nodes):
             break
         since = change
-    return Cut(begins.get(since, ""), since)
+    return Isolation(begins.get(since, ""), since)
 
 
 def in_force(fault: Fault, time: int) -> bool:

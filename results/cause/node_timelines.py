@@ -17,7 +17,7 @@ from raftstorm.results.report.untrusted_values import mapping, whole
 LEADER: Final = "leader"
 
 
-class Moment(NamedTuple):
+class TraceState(NamedTuple):
     """A node's state in one trace record or status poll."""
 
     time: int
@@ -46,7 +46,7 @@ class Moment(NamedTuple):
     """How many linearizable reads this process has answered without any confirmation."""
 
 
-class Reign(NamedTuple):
+class Leadership(NamedTuple):
     """A period during which a node considered itself leader of a term."""
 
     node: str
@@ -54,41 +54,41 @@ class Reign(NamedTuple):
     begin: int
     end: int
     """The time when it stepped down or was last seen leading."""
-    elected: Moment
+    elected: TraceState
 
 
 @dataclass(frozen=True)
-class Life:
+class NodeTimeline:
     """The recorded states of one node across restarts, in time order and never empty."""
 
     node: str
-    moments: Sequence[Moment]
+    moments: Sequence[TraceState]
 
     @cached_property
     def _times(self) -> list[int]:
         return [state.time for state in self.moments]
 
-    def at(self, time: int) -> Moment | None:
+    def at(self, time: int) -> TraceState | None:
         """Returns the last state recorded at or before a time."""
         position = bisect_right(self._times, time)
         return self.moments[position - 1] if position else None
 
-    def after(self, time: int) -> Moment | None:
+    def after(self, time: int) -> TraceState | None:
         """Returns the next state after a time, unless the node restarted in between."""
         position = bisect_right(self._times, time)
         same = 0 < position < len(self.moments) and self.moments[position].pid == self.moments[position - 1].pid
         return self.moments[position] if same else None
 
     @cached_property
-    def _most_committed(self) -> Sequence[Moment]:
+    def _most_committed(self) -> Sequence[TraceState]:
         return [*accumulate(self.moments, _more_committed)]
 
-    def committed_by(self, time: int) -> Moment | None:
+    def committed_by(self, time: int) -> TraceState | None:
         """Returns the first state with the highest commit index reached by a time."""
         position = bisect_right(self._times, time)
         return self._most_committed[position - 1] if position else None
 
-    def within(self, begin: int, end: int) -> Sequence[Moment]:
+    def within(self, begin: int, end: int) -> Sequence[TraceState]:
         """Returns the states that cover a period. For a polled node, that includes the next poll."""
         first = max(0, bisect_right(self._times, begin) - 1)
         return self.moments[first : bisect_right(self._times, end) + (not self.is_traced)]
@@ -104,11 +104,11 @@ class Life:
         return max(state.applied for state in self.moments)
 
     @cached_property
-    def reigns(self) -> Sequence[Reign]:
+    def reigns(self) -> Sequence[Leadership]:
         return [*_leaderships(self.moments, self.is_traced)]
 
 
-def _more_committed(one: Moment, other: Moment) -> Moment:
+def _more_committed(one: TraceState, other: TraceState) -> TraceState:
     return other if other.commit > one.commit else one
 
 
@@ -116,40 +116,40 @@ SLACK_NS: Final = 300_000_000_000
 """Traces begin before the run does, and go on after its last event."""
 
 
-def lives(traces: Mapping[str, Sequence[Mapping[str, Any]]], base: int | None, end: int) -> dict[str, Life]:
+def lives(traces: Mapping[str, Sequence[Mapping[str, Any]]], base: int | None, end: int) -> dict[str, NodeTimeline]:
     """Builds timelines from traces. `base` is the nodes' monotonic time at the start, or None if it is unknown."""
     if base is None:
         return {}
-    found = {node: Life(node, [*_parse_trace(node, trace, base)]) for node, trace in traces.items()}
+    found = {node: NodeTimeline(node, [*_parse_trace(node, trace, base)]) for node, trace in traces.items()}
     ends = [state.time for timeline in found.values() for state in (*timeline.moments[:1], *timeline.moments[-1:])]
     fits = all(-SLACK_NS <= time <= end + SLACK_NS for time in ends)
     return {node: timeline for node, timeline in found.items() if timeline.moments} if fits else {}
 
 
-def heard(statuses: Iterable[Mapping[str, Any]]) -> dict[str, Life]:
+def heard(statuses: Iterable[Mapping[str, Any]]) -> dict[str, NodeTimeline]:
     """Builds timelines from the monitor's status polls."""
-    found: dict[str, list[Moment]] = {}
+    found: dict[str, list[TraceState]] = {}
     for status in statuses:
         time, node = whole(status.get("time")), status.get("node")
         if time is not None and isinstance(node, str) and (state := _parse_state(node, None, time, status)) is not None:
             found.setdefault(node, []).append(state)
-    return {node: Life(node, sorted(moments, key=lambda state: state.time)) for node, moments in found.items()}
+    return {node: NodeTimeline(node, sorted(moments, key=lambda state: state.time)) for node, moments in found.items()}
 
 
-def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int) -> Iterator[Moment]:
+def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int) -> Iterator[TraceState]:
     for line, record in enumerate(trace, 1):
         mono = whole(record.get("mono"))
         if mono is not None and (state := _parse_state(node, line, mono - base, record)) is not None:
             yield state
 
 
-def _parse_state(node: str, line: int | None, time: int, record: Mapping[str, Any]) -> Moment | None:
+def _parse_state(node: str, line: int | None, time: int, record: Mapping[str, Any]) -> TraceState | None:
     term, role = whole(record.get("term")), record.get("role")
     if term is None or not isinstance(role, str):
         return None
     commit, applied, last_index = (whole(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
     settled = isinstance(record.get("voters"), list) and not record.get("outgoing")
-    return Moment(
+    return TraceState(
         time=time,
         line=line,
         node=node,
@@ -174,14 +174,14 @@ def _name(value: Any) -> str | None:
     return value if isinstance(value, str) else None
 
 
-def _leaderships(moments: Sequence[Moment], is_traced: bool) -> Iterator[Reign]:
-    first: Moment | None = None
-    last: Moment | None = None
+def _leaderships(moments: Sequence[TraceState], is_traced: bool) -> Iterator[Leadership]:
+    first: TraceState | None = None
+    last: TraceState | None = None
     for state in moments:
         if first is not None and last is not None:
             restarted = state.pid != first.pid or state.event == "start"
             if restarted or state.role != LEADER or state.term != first.term:
-                yield Reign(
+                yield Leadership(
                     first.node, first.term, first.time, state.time if is_traced and not restarted else last.time, first
                 )
                 first = None
@@ -189,4 +189,4 @@ def _leaderships(moments: Sequence[Moment], is_traced: bool) -> Iterator[Reign]:
             first = state
         last = state
     if first is not None and last is not None:
-        yield Reign(first.node, first.term, first.time, last.time, first)
+        yield Leadership(first.node, first.term, first.time, last.time, first)

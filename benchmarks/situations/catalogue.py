@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-RULES: Final = {
+SITUATIONS: Final = {
     "vote-twice": ("one-vote-a-term", "a second candidate asks a node that has voted"),
     "vote-restart": ("votes-are-kept", "a second candidate asks a node that has voted and restarted"),
     "vote-stood": ("one-vote-a-term", "a candidate asks a node that lost its own election in that term"),

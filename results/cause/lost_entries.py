@@ -13,8 +13,8 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.results.cause.claims import Cause, Claim, cause
 from raftstorm.results.cause.evidence import OBSERVING, Evidence, end_of, index_of, span_of
-from raftstorm.results.cause.nodes import Life, Moment
-from raftstorm.results.cause.words import at_text, counted, described, of_operation, of_trace
+from raftstorm.results.cause.formatting import describe_operation, format_time, operation_claim, pluralize, trace_claim
+from raftstorm.results.cause.node_timelines import NodeTimeline, TraceState
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.report.untrusted_values import listing, mapping
 
@@ -24,9 +24,9 @@ _ENDS: Final = {"kill": "was killed", "restart": "was killed", "memory": "was ki
 
 
 class Loss(NamedTuple):
-    last: Moment
+    last: TraceState
     """The last state before the restart."""
-    back: Moment
+    back: TraceState
     """The first state after the restart."""
 
     @property
@@ -64,14 +64,14 @@ class Losses:
         return own and loss.back.last_index < index <= loss.kept
 
     def _operation_cause(self, loss: Loss, operation: Operation) -> Cause:
-        action = f"{loss.last.node} acknowledged {described(operation)} at index {index_of(operation):,}"
-        without = of_trace(" and came back without it", loss.back)
-        return cause(KEPT, [of_operation(action, operation), self._exit_claim(loss, ", "), without])
+        action = f"{loss.last.node} acknowledged {describe_operation(operation)} at index {index_of(operation):,}"
+        without = trace_claim(" and came back without it", loss.back)
+        return cause(KEPT, [operation_claim(action, operation), self._exit_claim(loss, ", "), without])
 
     def _general_cause(self, loss: Loss) -> Cause:
         count = loss.kept - loss.back.last_index
-        lost = f" and came back without {counted(count, 'entry')} that had been committed and on its disk"
-        return cause(KEPT, [self._exit_claim(loss, f"{loss.last.node} "), of_trace(lost, loss.back)])
+        lost = f" and came back without {pluralize(count, 'entry')} that had been committed and on its disk"
+        return cause(KEPT, [self._exit_claim(loss, f"{loss.last.node} "), trace_claim(lost, loss.back)])
 
     def _exit_claim(self, loss: Loss, before: str) -> Claim:
         """Describes how the process ended, naming the responsible fault if there is one."""
@@ -80,12 +80,12 @@ class Losses:
                 fault.effective and fault.from_ns <= loss.back.time and fault.to_ns(loss.back.time) >= loss.last.time
             )
             if overlaps and fault.kind in _ENDS and _hit(fault, loss.last.node):
-                text = f"{before}{_ENDS[fault.kind]} at {at_text(loss.last.time)}"
+                text = f"{before}{_ENDS[fault.kind]} at {format_time(loss.last.time)}"
                 return Claim(text=text, time=loss.last.time, fault=fault.id, node=loss.last.node)
-        return of_trace(f"{before}ended at {at_text(loss.last.time)}", loss.last)
+        return trace_claim(f"{before}ended at {format_time(loss.last.time)}", loss.last)
 
 
-def _losses_of(timeline: Life, faults: Sequence[Fault]) -> Iterator[Loss]:
+def _losses_of(timeline: NodeTimeline, faults: Sequence[Fault]) -> Iterator[Loss]:
     for last, back in pairwise(timeline.moments):
         loss = Loss(last, back)
         if last.pid != back.pid and back.event == "start" and back.last_index < loss.kept:

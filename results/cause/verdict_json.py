@@ -8,15 +8,15 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.cause.analysis import causes
 from raftstorm.results.cause.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.find import causes
 from raftstorm.results.report.untrusted_values import listing, mappings
 
 
 def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any]:
     """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`."""
-    found = looked_for(verdict, evidence)
+    found = find_causes(verdict, evidence)
     serialized = [msgspec.to_builtins(each) for each in found]
     first = {
         "verdict": verdict.get("verdict"),
@@ -26,7 +26,7 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
     return first | {name: value for name, value in verdict.items() if name not in first}
 
 
-def looked_for(verdict: Mapping[str, Any], evidence: Evidence) -> list[Cause]:
+def find_causes(verdict: Mapping[str, Any], evidence: Evidence) -> list[Cause]:
     """Returns the causes of an invalid verdict. An error in the analysis becomes an unknown cause."""
     if verdict.get("verdict") != Verdict.INVALID:
         return []

@@ -19,7 +19,7 @@ from raftstorm.harness.simulation.interface import (
     Report,
     Snapshot,
 )
-from raftstorm.harness.simulation.rules.seen import Seen
+from raftstorm.harness.simulation.rules.node_state import NodeState
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class Change:
     configuration: Configuration
 
 
-class Members:
+class MembershipChecker:
     """Tracks all configuration entries. `committed_term` returns the term of the entry committed at an index."""
 
     def __init__(
@@ -44,13 +44,13 @@ class Members:
         """All known configuration entries, sorted by index and term."""
         self._known: set[tuple[int, int]] = set()
 
-    def on_ready(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def on_ready(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         self._on_append(node, raft, ready.entries)
         if ready.snapshot is not None:
             self._on_install(raft, ready.snapshot, ready.entries)
         self.check_active(node, raft)
 
-    def _on_append(self, node: Seen, raft: RaftState, entries: Sequence[Entry]) -> None:
+    def _on_append(self, node: NodeState, raft: RaftState, entries: Sequence[Entry]) -> None:
         for entry in entries:
             if entry.kind == CONFIGURATION and (entry.index, entry.term) not in self._known:
                 change = Change(entry.index, entry.term, self._decode(entry))
@@ -69,7 +69,7 @@ class Members:
             )
             self._fail("snapshots-bring-their-members", what, node=raft.id, term=raft.term, index=snapshot.index)
 
-    def check_active(self, node: Seen, raft: RaftState) -> None:
+    def check_active(self, node: NodeState, raft: RaftState) -> None:
         """Checks that the node uses the newest configuration in its log."""
         if not self._changes:
             return
@@ -81,7 +81,7 @@ class Members:
             )
             self._fail("newest-configuration-counts", what, node=raft.id, term=raft.term, index=newest.index)
 
-    def on_snapshot(self, node: Seen, snapshot: Snapshot) -> None:
+    def on_snapshot(self, node: NodeState, snapshot: Snapshot) -> None:
         """Checks the configuration in a snapshot that the node has created."""
         newest = self._newest(node, snapshot.index + 1)
         if newest is not None and newest.configuration != snapshot.configuration:
@@ -92,7 +92,7 @@ class Members:
             )
             self._fail("snapshots-name-their-members", what, node=node.raft.id, index=snapshot.index)
 
-    def _newest(self, node: Seen, before: int) -> Change | None:
+    def _newest(self, node: NodeState, before: int) -> Change | None:
         """Returns the newest configuration entry in the node's log below an index."""
         for change in reversed(self._changes):
             if change.index < before:
@@ -103,7 +103,7 @@ class Members:
                     return change
         return None
 
-    def _check_transition(self, node: Seen, raft: RaftState, change: Change) -> None:
+    def _check_transition(self, node: NodeState, raft: RaftState, change: Change) -> None:
         before = self._newest(node, change.index)
         old = node.configuration if before is None else before.configuration
         new = change.configuration

@@ -18,7 +18,7 @@ _LEASE: Final = "lease"
 """A read of this mode may be answered by another node, the leader."""
 
 
-class Answers:
+class ResponseChecker:
     """Checks each successful response. `stored` finds out whether any node stored a matching command at an index."""
 
     def __init__(

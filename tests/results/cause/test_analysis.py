@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.results.cause import answers, commands, elections, lost, reads
-from raftstorm.results.cause.address import address
+from raftstorm.results.cause import commands, elections, lost_entries, reads, responses
+from raftstorm.results.cause.direct_violations import PROPERTIES
 from raftstorm.results.cause.evidence import Evidence
-from raftstorm.results.cause.seen import PROPERTIES
-from raftstorm.results.cause.stored import looked_for, stored, with_causes
+from raftstorm.results.cause.evidence_links import address
+from raftstorm.results.cause.verdict_json import find_causes, stored, with_causes
 from raftstorm.results.summary import summary
 from tests.paths import manual_page
 from tests.results.cause.story import done, isolated, story, was
@@ -35,7 +35,7 @@ def judged(*anomalies: dict[str, Any], verdict: str = "invalid") -> dict[str, An
 
 
 def test_anomalies_are_grouped_by_cause(evidence: Evidence) -> None:
-    found = looked_for(judged(BEHIND, VOTE, STALE, {"kind": "odd"}), evidence)
+    found = find_causes(judged(BEHIND, VOTE, STALE, {"kind": "odd"}), evidence)
     assert [(cause.rule, cause.anomalies) for cause in found] == [
         ("votes-are-kept", (1,)),
         ("reads-are-confirmed", (2, 0)),
@@ -48,7 +48,7 @@ def test_causes_round_trip_through_verdict_json(evidence: Evidence) -> None:
     kept = msgspec.json.decode(msgspec.json.encode(with_causes({"seed": 1, **judged(STALE)}, evidence)))
     assert [*kept][:3] == ["verdict", "cause", "other_causes"]
     assert kept["cause"]["text"] == WHY
-    assert stored(kept) == looked_for(kept, evidence)
+    assert stored(kept) == find_causes(kept, evidence)
     assert f"Why: {WHY}" in summary(kept, width=200)
 
 
@@ -64,7 +64,7 @@ def test_unreadable_causes_are_recomputed(verdict: dict[str, Any]) -> None:
 
 
 def test_each_claim_leads_to_its_evidence(evidence: Evidence) -> None:
-    claims = looked_for(judged(STALE), evidence)[0].claims
+    claims = find_causes(judged(STALE), evidence)[0].claims
     assert [(claim.text, address(claim)) for claim in claims] == [
         ("n1", "t=0.000-0.050"),
         (" still answered", "t=0.150-0.260&op=2&q=key:r1"),
@@ -76,7 +76,7 @@ def test_each_claim_leads_to_its_evidence(evidence: Evidence) -> None:
 def test_every_rule_is_stated_and_in_the_manual() -> None:
     named = {
         value
-        for module in (answers, commands, elections, lost, reads)
+        for module in (responses, commands, elections, lost_entries, reads)
         for name, value in vars(module).items()
         if name.isupper() and isinstance(value, str) and "-" in value
     }
@@ -87,7 +87,7 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
 
 
 def test_what_the_simulator_saw_comes_first(evidence: Evidence) -> None:
-    found = looked_for(judged(STALE, BEHIND, VOTE), evidence)
+    found = find_causes(judged(STALE, BEHIND, VOTE), evidence)
     assert [cause.rule for cause in found] == ["votes-are-kept", "reads-are-confirmed"]
 
 
@@ -96,24 +96,24 @@ def test_what_the_simulator_saw_comes_first(evidence: Evidence) -> None:
     [("stale-read", ["reads-are-confirmed"]), ("odd", ["reads-are-confirmed", ""])],
 )
 def test_anomalies_of_one_kind_share_a_cause(kind: str, rules: list[str], evidence: Evidence) -> None:
-    found = looked_for(judged(STALE, {"kind": kind, "operations": []}), evidence)
+    found = find_causes(judged(STALE, {"kind": kind, "operations": []}), evidence)
     assert [cause.rule for cause in found] == rules
 
 
 def test_wrong_states_explain_the_rest() -> None:
     write = done(100, 120, "write", 7, index=12)
     traces = {"n1": [was(0, "leader", 1, 9), was(130, "leader", 1, 11, 12)]}
-    found = looked_for(judged({"kind": "odd"}, {"kind": "lost-write", "operations": [0]}), story([write], traces))
+    found = find_causes(judged({"kind": "odd"}, {"kind": "lost-write", "operations": [0]}), story([write], traces))
     assert [(cause.rule, cause.anomalies) for cause in found] == [("answers-wait-for-commit", (1, 0))]
 
 
 def test_unknown_cause_lists_active_faults() -> None:
     cut = story([done(100, 120, "read", 7, index=12), isolated("n1", 40, None)], {"n1": [was(0, "follower", 1, 9)]})
     text = "not known: the nodes' traces do not tell. n1, which answered last, was cut off since 0.0 s"
-    assert looked_for(judged({"kind": "odd", "operations": [2]}), cut)[0].text == text
+    assert find_causes(judged({"kind": "odd", "operations": [2]}), cut)[0].text == text
     alone = Evidence.of(History([]))
     text = "not known: a history alone does not tell what the nodes did"
-    assert looked_for(judged({"kind": "odd"}), alone)[0].text == text
+    assert find_causes(judged({"kind": "odd"}), alone)[0].text == text
 
 
 def test_cause_does_not_repeat_its_finding() -> None:

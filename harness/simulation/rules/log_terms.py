@@ -12,7 +12,7 @@ from raftstorm.harness.simulation.interface import (
 )
 
 
-class Terms:
+class LogTerms:
     """The terms of the entries from `first` to `last`."""
 
     __slots__ = ("_starts", "_terms", "first", "last")
@@ -44,8 +44,8 @@ class Terms:
         """Returns the terms of a log that holds only a snapshot."""
         return cls(index, index, [index], [term])
 
-    def copy(self) -> Terms:
-        return Terms(self.first, self.last, [*self._starts], [*self._terms])
+    def copy(self) -> LogTerms:
+        return LogTerms(self.first, self.last, [*self._starts], [*self._terms])
 
     def at(self, index: int) -> int | None:
         """Returns an entry's term, or None outside the known range."""

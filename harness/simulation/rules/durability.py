@@ -13,10 +13,10 @@ from raftstorm.harness.simulation.interface import (
     Ready,
     Report,
 )
-from raftstorm.harness.simulation.rules.seen import Handed, Seen
+from raftstorm.harness.simulation.rules.node_state import NodeState, PendingWrite
 
 
-class Storage:
+class DurabilityChecker:
     def __init__(self, fail: Report) -> None:
         self._fail = fail
         self._voted: dict[str, tuple[int, str]] = {}
@@ -49,7 +49,7 @@ class Storage:
             promised = {"index": match, "term": entry_term, "found_term": raft.term_at(match)}
             self._fail("entries-are-kept", what + found, node=raft.id, **promised, **recovered)
 
-    def check_recovered_log(self, previous: Seen, raft: RaftState) -> None:
+    def check_recovered_log(self, previous: NodeState, raft: RaftState) -> None:
         """Checks that durable entries survive a restart unless being overwritten, and truncated ones stay gone."""
         for index in range(max(raft.first_index, 1), raft.last_index + 1):
             earlier, own = raft.term_at(index - 1), raft.term_at(index)
@@ -69,12 +69,12 @@ class Storage:
             what = f"{raft.id} truncated its log after entry {longest}, but restarts with later entries"
             self._fail("what-is-durable-stays", what, **details)
 
-    def on_ready(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def on_ready(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         node.number = ready.number
         if ready.entries or ready.hard_state is not None or ready.snapshot is not None:
             first, last = ready.entries[0].index if ready.entries else raft.last_index + 1, raft.last_index
             vote, replaced = (raft.term, raft.vote), ready.snapshot is not None
-            node.pending_writes.append(Handed(ready.number, first, last, vote, replaced))
+            node.pending_writes.append(PendingWrite(ready.number, first, last, vote, replaced))
         if ready.snapshot is None:
             return
         match, entry_term = self._accepted.get(raft.id, (0, 0))
@@ -83,7 +83,7 @@ class Storage:
             # so neither has to survive a restart.
             self._accepted.pop(raft.id, None)
 
-    def on_persisted(self, node: Seen, number: int) -> None:
+    def on_persisted(self, node: NodeState, number: int) -> None:
         """Records that the node considers all Readys up to `number` durable."""
         if not node.pending_writes or node.synced is None:
             return
@@ -93,7 +93,7 @@ class Storage:
             node.durable_vote, node.durable_index = stored.vote, stored.last_index
             node.max_durable = max(node.max_durable, stored.last_index)
 
-    def on_vote(self, node: Seen | None, voter: str, term: int, candidate: str) -> None:
+    def on_vote(self, node: NodeState | None, voter: str, term: int, candidate: str) -> None:
         """Checks a vote that is being sent."""
         voted_term, voted_for = self._voted.get(voter, (0, candidate))
         if term < voted_term:
@@ -110,7 +110,7 @@ class Storage:
             what = f"{voter} votes for {candidate} in term {term} before its disk has the vote"
             self._fail("votes-are-durable-first", what, node=voter, term=term, candidate=candidate, durable=durable)
 
-    def on_acknowledgement(self, node: Seen, term: int, match: int) -> None:
+    def on_acknowledgement(self, node: NodeState, term: int, match: int) -> None:
         """Checks an acknowledgement of the log up to `match` that is being sent."""
         name = node.raft.id
         if match > node.max_durable:

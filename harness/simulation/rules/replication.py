@@ -13,11 +13,11 @@ from raftstorm.harness.simulation.interface import (
     Report,
     Snapshot,
 )
-from raftstorm.harness.simulation.rules.seen import LeadersLog, Outgoing, Seen
-from raftstorm.harness.simulation.rules.terms import Terms
+from raftstorm.harness.simulation.rules.log_terms import LogTerms
+from raftstorm.harness.simulation.rules.node_state import LeadersLog, NodeState, Outgoing
 
 
-class Logs:
+class ReplicationChecker:
     def __init__(self, fail: Report, *, may_rewrite: bool) -> None:
         self._may_rewrite = may_rewrite
         """True if a follower may write an entry again, as long as it loses nothing."""
@@ -30,7 +30,7 @@ class Logs:
     def on_replace(self, name: str) -> None:
         self._agreed = {key: match for key, match in self._agreed.items() if key[1] != name}
 
-    def on_leader_ready(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def on_leader_ready(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         if ready.entries:
             node.log.store(ready.entries)
         if node.leader_term != raft.term:
@@ -42,12 +42,12 @@ class Logs:
                 known.terms.last = node.log.last
 
     def on_follower_ready(
-        self, node: Seen, raft: RaftState, ready: Ready, message: MessageSummary, outgoing: Outgoing
+        self, node: NodeState, raft: RaftState, ready: Ready, message: MessageSummary, outgoing: Outgoing
     ) -> None:
         """Checks a Ready of any non-leader. `message` is the one that it has just received."""
         if ready.snapshot is not None:
             self._check_snapshot(node, raft, ready.snapshot)
-            node.log = Terms.after_snapshot(ready.snapshot.index, ready.snapshot.term)
+            node.log = LogTerms.after_snapshot(ready.snapshot.index, ready.snapshot.term)
         self._check_stored(node, raft, ready)
         if ready.entries:
             self._check_truncation(node, raft, ready)
@@ -64,7 +64,7 @@ class Logs:
         if raft.commit > node.commit:
             self._check_commit(node, raft)
 
-    def _check_stored(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def _check_stored(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         """Checks that the in-memory log equals the stored log, up to the new entries."""
         index = min(raft.last_index, node.log.last)
         if ready.entries:
@@ -75,7 +75,7 @@ class Logs:
             details = {"term": raft.term, "index": index, "entry_term": own, "stored_term": stored}
             self._fail("entries-are-durable-first", what, node=raft.id, **details)
 
-    def _check_snapshot(self, node: Seen, raft: RaftState, snapshot: Snapshot) -> None:
+    def _check_snapshot(self, node: NodeState, raft: RaftState, snapshot: Snapshot) -> None:
         if node.log.last > snapshot.index and node.log.at(snapshot.index) == snapshot.term:
             what = (
                 f"{raft.id} removes its entries {snapshot.index + 1} to {node.log.last} for a snapshot, though it has "
@@ -83,7 +83,7 @@ class Logs:
             )
             self._fail("logs-outlive-snapshots", what, node=raft.id, term=raft.term, index=snapshot.index)
 
-    def _check_truncation(self, node: Seen, raft: RaftState, ready: Ready) -> None:
+    def _check_truncation(self, node: NodeState, raft: RaftState, ready: Ready) -> None:
         first, last = ready.entries[0], ready.entries[-1]
         if self._may_rewrite and (last.index >= node.log.last or node.log.at(last.index) != last.term):
             return
@@ -92,7 +92,7 @@ class Logs:
             self._fail("only-conflicts-are-cut", what, node=raft.id, term=raft.term, index=first.index)
 
     def _check_acknowledgement(
-        self, node: Seen, leader: str, response: MessageSummary, message: MessageSummary
+        self, node: NodeState, leader: str, response: MessageSummary, message: MessageSummary
     ) -> None:
         name, match = node.raft.id, response.index
         key = (response.term, name)
@@ -126,7 +126,7 @@ class Logs:
             details = {"term": term, "index": match, "entry_term": own, "leaders_entry_term": expected}
             self._fail("matches-are-true", what, node=follower, leader=known.leader, **details)
 
-    def _check_commit(self, node: Seen, raft: RaftState) -> None:
+    def _check_commit(self, node: NodeState, raft: RaftState) -> None:
         agreed = self._agreed.get((raft.term, raft.id), 0)
         if raft.commit > agreed:
             has = f"has accepted its log only up to entry {agreed}" if agreed else "has accepted nothing from it yet"

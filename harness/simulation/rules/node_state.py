@@ -8,7 +8,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from raftstorm.harness.simulation.interface import Configuration, MessageSummary, RaftState
-from raftstorm.harness.simulation.rules.terms import Terms
+from raftstorm.harness.simulation.rules.log_terms import LogTerms
 
 Vote = tuple[int, str | None]
 """A term and the node's vote in it."""
@@ -22,7 +22,7 @@ def has_quorum(configuration: Configuration, nodes: Collection[str]) -> bool:
     return all(len(voters.intersection(nodes)) > len(voters) // 2 for voters in voter_sets if voters)
 
 
-class Handed(NamedTuple):
+class PendingWrite(NamedTuple):
     """The writes of a Ready that is not durable yet. They replace the log from `first_index` on."""
 
     number: int
@@ -32,7 +32,7 @@ class Handed(NamedTuple):
     snapshot: bool
 
 
-class Heard(NamedTuple):
+class LastResponse(NamedTuple):
     """A follower's last response: its sequence number among all responses, and the leader's clocks on arrival."""
 
     number: int
@@ -40,13 +40,13 @@ class Heard(NamedTuple):
     wall: float
 
 
-class Seen:
+class NodeState:
     """One process of a node, as reconstructed from its Readys. `lease_s` is the longest lease it may hold."""
 
     def __init__(self, raft: RaftState, lease_s: float = inf) -> None:
         self.raft = raft
         self.lease_s = lease_s
-        self.log = Terms.of(raft)
+        self.log = LogTerms.of(raft)
         self.vote: Vote = (raft.term, raft.vote)
         self.commit = raft.commit
         self.configuration = self.previous_configuration = raft.configuration
@@ -58,7 +58,7 @@ class Seen:
         """The highest index that has been durable in this process, including entries that were overwritten."""
         self.durable_vote: Vote = self.vote
         self.durable_index = raft.last_index
-        self.pending_writes: deque[Handed] = deque()
+        self.pending_writes: deque[PendingWrite] = deque()
         self.number = 0
         """The number of the last Ready."""
         self.synced: int | None = None
@@ -69,7 +69,7 @@ class Seen:
         self.term_start = 0
         """The index of that term's first entry."""
         self.responses = 0
-        self.last_responses: dict[str, Heard] = {}
+        self.last_responses: dict[str, LastResponse] = {}
         self.pending_reads: dict[Any, int] = {}
         """Maps each read that awaits confirmation to the number of responses that preceded it."""
         self.transfer_target: str | None = None
@@ -83,4 +83,4 @@ class LeadersLog(NamedTuple):
     """The append-only log of one term's leader."""
 
     leader: str
-    terms: Terms
+    terms: LogTerms

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from raftstorm.checkers.traces.lines import START, Traces
+from raftstorm.checkers.traces.records import START, Traces
 from raftstorm.checkers.verdict import Anomaly
 
 

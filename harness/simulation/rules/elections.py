@@ -12,10 +12,10 @@ from raftstorm.harness.simulation.interface import (
     RaftState,
     Report,
 )
-from raftstorm.harness.simulation.rules.seen import Outgoing, Seen
+from raftstorm.harness.simulation.rules.node_state import NodeState, Outgoing
 
 
-class Votes:
+class ElectionChecker:
     def __init__(self, fail: Report, note: Report) -> None:
         self._fail = fail
         self._note = note
@@ -42,7 +42,7 @@ class Votes:
         self._confirmed.pop(name, None)
 
     def on_vote_request(
-        self, node: Seen, outgoing: Outgoing, candidate: str, request: MessageSummary, now: float
+        self, node: NodeState, outgoing: Outgoing, candidate: str, request: MessageSummary, now: float
     ) -> None:
         """Checks that no vote is granted during a confirmed lease, except for a leadership transfer."""
         voter = node.raft.id
@@ -58,7 +58,7 @@ class Votes:
                 details = {"term": request.term, "candidate": candidate, "passed_s": round(passed_s, 6)}
                 self._note("voters-keep-leases", what, node=voter, **details)
 
-    def on_vote_change(self, node: Seen, raft: RaftState, request: MessageSummary | None) -> None:
+    def on_vote_change(self, node: NodeState, raft: RaftState, request: MessageSummary | None) -> None:
         """Checks a change of term or vote. `request` is the vote request that caused it, if any."""
         (term, vote), before = (raft.term, raft.vote), node.vote
         if term < before[0]:
@@ -72,7 +72,7 @@ class Votes:
             self._check_up_to_date(node, raft, request)
         node.vote = (term, vote)
 
-    def _check_up_to_date(self, node: Seen, raft: RaftState, request: MessageSummary) -> None:
+    def _check_up_to_date(self, node: NodeState, raft: RaftState, request: MessageSummary) -> None:
         own = (node.log.last_term, node.log.last)
         candidate_log = (request.log_term, request.index)
         if own > candidate_log:
@@ -88,7 +88,7 @@ class Votes:
             }
             self._fail("voters-compare-logs", what, node=raft.id, term=raft.term, candidate=raft.vote, **logs)
 
-    def on_elected(self, node: Seen, raft: RaftState) -> None:
+    def on_elected(self, node: NodeState, raft: RaftState) -> None:
         voters = {*self._given.get((raft.term, raft.id), ()), raft.id}
         if node.is_quorum(voters):
             return

@@ -17,7 +17,7 @@ BEGIN: Final = frozenset({Operation.WRITE, Operation.ACQUIRE})
 NS_IN_MS: Final = 1_000_000
 
 
-class Expiry:
+class ExpiryChecker:
     """Checks committed expiries, allowing for the rate of the `fastest` clock."""
 
     def __init__(self, note: Report, fastest: float) -> None:

@@ -8,9 +8,9 @@ from typing import Any, cast
 import msgpack
 import pytest
 
+from raftstorm.harness.simulation.bundled.response_checker import ResponseChecker
+from raftstorm.harness.simulation.bundled.snapshot_checker import SnapshotChecker
 from raftstorm.harness.simulation.interface import Committed
-from raftstorm.harness.simulation.rules.answers import Answers
-from raftstorm.harness.simulation.rules.states import States
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, Snapshot
 from raftstorm.node_image.replica.command import encode
 from raftstorm.node_image.replica.machine import StateMachine
@@ -37,7 +37,7 @@ class Clients:
         def stored(index: int, holds: Callable[[bytes], bool]) -> bool:
             return lost is not None and index == 2 and holds(encode(parse_command(lost)))
 
-        self.answers = Answers(lambda rule, what, **details: self.broken.append(rule), committed, stored)
+        self.answers = ResponseChecker(lambda rule, what, **details: self.broken.append(rule), committed, stored)
         for each in committed:
             self.answers.on_commit(each.entry)
 
@@ -128,7 +128,7 @@ def judged(change: Callable[[list[Any]], None], before: Sequence[int] = ()) -> s
         found.append(rule)
         raise Stop
 
-    states = States(cast(Any, broken), committed)
+    states = SnapshotChecker(cast(Any, broken), committed)
     for index in before:
         states.on_snapshot("n2", snapshot_at(committed, index, nothing), 100)
     snapshot = snapshot_at(committed, 3, change)
@@ -182,7 +182,7 @@ def test_a_transaction_that_was_refused_has_changed_nothing() -> None:
     refused = {"id": 1, "op": "txn", "steps": [["append", "a", 1], ["is", "b", 7]]}
     committed = log(refused)
     found: list[str] = []
-    states = States(cast(Any, lambda rule, what, **details: found.append(rule)), committed)
+    states = SnapshotChecker(cast(Any, lambda rule, what, **details: found.append(rule)), committed)
     machine = StateMachine(100)
     machine.apply(committed[0].entry)
     parts = msgpack.unpackb(machine.snapshot())

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.traces.lines import START, Traces
+from raftstorm.checkers.traces.records import START, Traces
 from raftstorm.checkers.verdict import Anomaly
 
 _UNPROVEN: Final = frozenset({START, "stop"})

@@ -13,7 +13,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.results.cause.claims import Cause, cause
 from raftstorm.results.cause.evidence import OBSERVING, Evidence, index_of, last_write, node_of, span_of, writes
-from raftstorm.results.cause.words import at_text, described, of_operation, of_trace
+from raftstorm.results.cause.formatting import describe_operation, format_time, operation_claim, trace_claim
 
 ANSWERED: Final = "answers-wait-for-commit"
 APPLIED: Final = "only-committed-is-applied"
@@ -21,7 +21,7 @@ CLIENTS_INDEX: Final = "clients-never-go-back"
 NAMED_INDEX: Final = "reads-tell-their-index"
 
 
-def answered_before_commit(operation: Operation, evidence: Evidence) -> Cause | None:
+def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Cause | None:
     """The leader acknowledged an entry that it did not know to be committed, as its own trace shows later."""
     index = index_of(operation)
     if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
@@ -32,19 +32,20 @@ def answered_before_commit(operation: Operation, evidence: Evidence) -> Cause | 
     if leadership is None or later is None or later.line is None or later.commit >= index:
         return None
     applied = later.applied >= index
-    action = (
-        f"{leadership.node} {'applied and ' if applied else ''}acknowledged {described(operation)}, entry {index:,}"
-    )
+    verb = "applied and acknowledged" if applied else "acknowledged"
+    action = f"{leadership.node} {verb} {describe_operation(operation)}, entry {index:,}"
     return cause(
         APPLIED if applied else ANSWERED,
         [
-            of_operation(action, operation),
-            of_trace(f", though at {at_text(later.time, 3)} it knew only {later.commit:,} to be committed", later),
+            operation_claim(action, operation),
+            trace_claim(
+                f", though at {format_time(later.time, 3)} it knew only {later.commit:,} to be committed", later
+            ),
         ],
     )
 
 
-def behind_the_client(operation: Operation, evidence: Evidence) -> Cause | None:
+def read_behind_client(operation: Operation, evidence: Evidence) -> Cause | None:
     """A sequential read names the index that its client has seen, and must not be answered from an older state."""
     completion, index = operation.completion, index_of(operation)
     if operation.invoke.read != "sequential" or operation.outcome is not EventType.OK or completion is None:
@@ -54,13 +55,13 @@ def behind_the_client(operation: Operation, evidence: Evidence) -> Cause | None:
     return cause(
         CLIENTS_INDEX,
         [
-            of_operation(f"{node_of(operation) or 'a node'} answered a read from entry {index:,}", operation),
-            of_operation(f", though the client had asked for entry {completion.min_index:,} or later", operation),
+            operation_claim(f"{node_of(operation) or 'a node'} answered a read from entry {index:,}", operation),
+            operation_claim(f", though the client had asked for entry {completion.min_index:,} or later", operation),
         ],
     )
 
 
-def ahead_of_its_state(operation: Operation, evidence: Evidence) -> Cause | None:
+def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects a read that reported an index but returned the value from before that entry."""
     index, node = index_of(operation), node_of(operation)
     if operation.f not in READS or operation.outcome is not EventType.OK or index is None or node is None:
@@ -78,9 +79,9 @@ def ahead_of_its_state(operation: Operation, evidence: Evidence) -> Cause | None
     return cause(
         NAMED_INDEX,
         [
-            of_operation(f"{node} answered a read from the state before entry {written:,}", operation),
-            of_operation(f", {described(last)},", last),
-            of_operation(f" and said that it had applied entry {index:,}", operation),
+            operation_claim(f"{node} answered a read from the state before entry {written:,}", operation),
+            operation_claim(f", {describe_operation(last)},", last),
+            operation_claim(f" and said that it had applied entry {index:,}", operation),
         ],
     )
 

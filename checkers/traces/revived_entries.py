@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from itertools import accumulate
 from typing import Any, NamedTuple
 
-from raftstorm.checkers.traces.kept import held_by
-from raftstorm.checkers.traces.lines import Traces, records
+from raftstorm.checkers.traces.durability import held_by
+from raftstorm.checkers.traces.records import Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.events import Event
-from raftstorm.checkers.traces.lines import Traces
+from raftstorm.checkers.traces.records import Traces
 
 _KEEP_DISKS: Final = frozenset(
     {"clock", "cpu", "kill", "membership", "memory", "packets", "partition", "pause", "power", "replace", "reset"}

@@ -28,22 +28,22 @@ PROPERTIES: Final = {
 """Maps the anomaly kinds of the trace, log and state checkers to invariant ids."""
 _NUMBERS: Final = re.compile(r"n?\d+(\.\d+)?")
 _AT: Final = re.compile(r"at (\d+\.\d+) s: ")
-MOST_CHARACTERS: Final = 1200
+MAX_CHARACTERS: Final = 1200
 
 
-def by_simulator(anomaly: Mapping[str, Any]) -> Cause | None:
+def from_simulator(anomaly: Mapping[str, Any]) -> Cause | None:
     """Returns the cause for a simulator finding, which names its invariant."""
-    text = plain(anomaly.get("text") or "", MOST_CHARACTERS)
+    text = plain(anomaly.get("text") or "", MAX_CHARACTERS)
     rule = mapping(anomaly.get("details")).get("rule")
     if not rule and anomaly.get("checker") == SIMULATION:
         rule = first_words(text)
     return _create_cause(plain(rule, 80), text, anomaly) if rule else None
 
 
-def by_checkers(anomaly: Mapping[str, Any]) -> Cause | None:
+def from_node_checkers(anomaly: Mapping[str, Any]) -> Cause | None:
     """Returns the cause for an anomaly in a node's trace, log or state."""
     rule = PROPERTIES.get(str(anomaly.get("kind")))
-    return None if rule is None else _create_cause(rule, plain(anomaly.get("text") or "", MOST_CHARACTERS), anomaly)
+    return None if rule is None else _create_cause(rule, plain(anomaly.get("text") or "", MAX_CHARACTERS), anomaly)
 
 
 def first_words(text: str) -> str:
