@@ -20,8 +20,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from benchmarks import containers, peer
-from benchmarks.containers import Mix
+from benchmarks import container_histories, peer
+from benchmarks.container_histories import Mix
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
@@ -167,7 +167,7 @@ def _seconds(most: float) -> Budget:
 
 def mixes(porcupine: peer.Porcupine | None) -> None:
     for name, (mix, count) in MIXES.items():
-        histories = [containers.history(mix, seed) for seed in range(count)]
+        histories = [container_histories.history(mix, seed) for seed in range(count)]
         model = MODELS[mix.model]
         actions = [read_actions(model, history.operations) for history in histories]
         sides: dict[str, Callable[[], Timing]] = {"raftstorm": partial(ours, model, actions)}

@@ -68,7 +68,7 @@ def describe(tree: Path) -> None:
 @contextmanager
 def version(tree: Path) -> Iterator[Version]:
     with subprocess.Popen(
-        [sys.executable, Path(__file__).with_name("simulating.py")],
+        [sys.executable, Path(__file__).with_name("swarm_worker.py")],
         env={**os.environ, "PYTHONPATH": str(tree)},
         cwd=tree,
         stdin=subprocess.PIPE,

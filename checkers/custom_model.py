@@ -26,7 +26,7 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, NotOfModel, OutOfTime, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.linearizability.words import ends, value
+from raftstorm.checkers.linearizability.operation_text import ends, value
 from raftstorm.checkers.models.model import Action, Call, Model, State, read_actions
 from raftstorm.checkers.objects.checker import ObjectResult
 from raftstorm.checkers.objects.decide import SEARCH

@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
-from raftstorm.checkers.wording import plainly
+from raftstorm.checkers.validation_messages import plainly
 
 if TYPE_CHECKING:
     from raftstorm.checkers.lines import Lines

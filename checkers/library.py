@@ -30,13 +30,13 @@ from raftstorm.checkers.checker import Budget, Checker, NotOfModel, Recording
 from raftstorm.checkers.errors import BadOption, suggest
 from raftstorm.checkers.formats import AUTO, UnknownFormat, read
 from raftstorm.checkers.history import READS, History, HistoryError
-from raftstorm.checkers.judge import judge_one
 from raftstorm.checkers.model_catalog import MODELS, Model, UnknownModel, model_named, resolve_model
 from raftstorm.checkers.model_inference import infer_model
 from raftstorm.checkers.nil_reads import check_both_meanings
 from raftstorm.checkers.responses import has_false_response, normalize_responses
+from raftstorm.checkers.runner import judge_one
 from raftstorm.checkers.stats import unless_nothing_succeeded
-from raftstorm.checkers.times import check_both_orders
+from raftstorm.checkers.timestamp_order import check_both_orders
 from raftstorm.checkers.verdict import Result, Verdict, merge
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def _checker_for_level(model: Model, level: str) -> Checker:
     if model.promising is None:
         names = " and ".join(name for name, each in MODELS.items() if each.promising is not None)
         raise UnknownLevel(f"--expect applies only to {names}: the {model.name} model has no isolation level.")
-    from raftstorm.checkers.transactions.models import ALIASES, STRONGER, canonical_model
+    from raftstorm.checkers.transactions.isolation_levels import ALIASES, STRONGER, canonical_model
 
     try:
         return model.promising(canonical_model(level))

@@ -91,8 +91,8 @@ def rw_register(level: str = "strict-serializable") -> Checker:
 
 def _invariant_checker(name: str, initial: Any) -> Checker:
     from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, UniqueIds
+    from raftstorm.checkers.invariants.bank_file import LoneBank
     from raftstorm.checkers.invariants.convergence import ConvergentCounter, ConvergentSet
-    from raftstorm.checkers.invariants.lone_bank import LoneBank
 
     checkers: dict[str, Callable[[], Checker]] = {
         "bank": lambda: LoneBank(initial),
@@ -124,7 +124,7 @@ def _step_checker(name: str, initial: Any) -> Checker:
 
 
 def _accept_balances(initial: Any) -> None:
-    from raftstorm.checkers.invariants.lone_bank import accept_initial
+    from raftstorm.checkers.invariants.bank_file import accept_initial
 
     accept_initial(initial)
 

@@ -64,7 +64,7 @@ def _rewrite(history: History, op: Operation, empty: Any) -> Iterator[Event]:
 
 
 def _adds_metadata(op: Operation) -> bool:
-    """Returns True if the response is the argument plus a version (linearizability/versions.py) or extra fields."""
+    """Returns True if the response is the argument plus a version or extra fields."""
     match op.invoke.value, op.value:
         case [None, argument], [int(), response]:
             return bool(argument == response)

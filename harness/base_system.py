@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import Any
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.logs import NodeLogs
+from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.bundle import pack

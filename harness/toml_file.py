@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.checkers.text import NotText, text_of
+from raftstorm.checkers.text_encoding import NotText, text_of
 from raftstorm.harness.errors import BadInput
 
 MB: Final = 1_000_000

@@ -21,7 +21,7 @@ from tabulate import tabulate
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, READS, History, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
-from raftstorm.checkers.linearizability.versions import without_versions
+from raftstorm.checkers.linearizability.versioned_values import without_versions
 from raftstorm.results.report.formatting import label, seconds_text
 from raftstorm.results.report.untrusted_values import listing, mappings, plain, shorten, whole
 

@@ -17,8 +17,8 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Transactions
 from raftstorm.harness.system import Answer, Refused
 from raftstorm.harness.workload import WorkloadOptions
+from raftstorm.workloads.guarantees import is_strong
 from raftstorm.workloads.objects import ENOUGH, Objects, half_read, mode_of, read_by_all
-from raftstorm.workloads.promises import is_strong
 
 ACCOUNTS: Final = ("a", "b", "c", "d", "e", "f", "g", "h")
 BEGINS_WITH: Final = 100

@@ -17,8 +17,8 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Claims
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
+from raftstorm.workloads.guarantees import checkers_of
 from raftstorm.workloads.objects import ENOUGH, Objects, half_read, mode_of, read_by_all
-from raftstorm.workloads.promises import checkers_of
 
 OPERATIONS: Final = 8
 """The number of operations per name. It is small because only the first claims can race."""

@@ -19,7 +19,7 @@ from raftstorm.harness.client import Client, ClientFactory, Completion, Invocati
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused, Registers, Session, System
 from raftstorm.harness.world import World
-from raftstorm.workloads.promises import SEQUENTIAL
+from raftstorm.workloads.guarantees import SEQUENTIAL
 
 BACK_OFF_S: Final = 0.1
 """How long to wait after a definite failure before reporting it."""

@@ -18,8 +18,8 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Counters
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
+from raftstorm.workloads.guarantees import StrongReads
 from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
-from raftstorm.workloads.promises import StrongReads
 
 AMOUNTS: Final = (1, 2, 3, 5, -1, -2, -3)
 

@@ -21,8 +21,8 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import Call, client_factory
-from raftstorm.workloads.promises import LINEARIZABLE, as_judged, is_strong
-from raftstorm.workloads.registers import PROCESSES_PER_KEY, is_key, key_name
+from raftstorm.workloads.guarantees import LINEARIZABLE, as_judged, is_strong
+from raftstorm.workloads.register_generator import PROCESSES_PER_KEY, is_key, key_name
 
 
 def nothing(options: WorkloadOptions, keys: Sequence[str]) -> Source:

@@ -20,8 +20,8 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import Registers, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
-from raftstorm.workloads.promises import LINEARIZABLE, checkers_of
-from raftstorm.workloads.registers import Shares, final_reads, is_key, registers
+from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_of
+from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
 
 PREFIX: Final = "r"
 SHARES: Final = Shares(write=0.35, cas=0.15)

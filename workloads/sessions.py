@@ -24,8 +24,8 @@ from raftstorm.harness.session import Number, Retries, Transactions
 from raftstorm.harness.system import Answer, Indefinite, Refused, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
+from raftstorm.workloads.guarantees import StrongReads
 from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
-from raftstorm.workloads.promises import StrongReads
 
 AGAIN: Final = 0.6
 """The fraction of sends that are retries. Half of those repeat an indeterminate request, if there is one."""

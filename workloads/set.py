@@ -17,8 +17,8 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Sets
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
+from raftstorm.workloads.guarantees import StrongReads
 from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
-from raftstorm.workloads.promises import StrongReads
 
 REMOVED: Final = 0.15
 """Share of the updates that remove an element."""

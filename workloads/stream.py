@@ -17,8 +17,8 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Streams
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
+from raftstorm.workloads.guarantees import STALE
 from raftstorm.workloads.objects import ENOUGH, Objects, read_by_all
-from raftstorm.workloads.promises import STALE
 
 AGAIN: Final = 0.2
 """The fraction of sends that repeat a recent message with a deduplication id."""

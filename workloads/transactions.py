@@ -25,7 +25,7 @@ from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import Call
 from raftstorm.workloads.objects import Objects
-from raftstorm.workloads.registers import key_name
+from raftstorm.workloads.register_generator import key_name
 
 MOST_STEPS: Final = 4
 WRITES_PER_KEY: Final = 48

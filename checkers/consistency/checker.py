@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
-from raftstorm.checkers.consistency.finding import Finding
 from raftstorm.checkers.consistency.grade import Graded, grade, restarts
+from raftstorm.checkers.consistency.level_result import Finding
 from raftstorm.checkers.consistency.levels import WEAKER, Level, strongest
-from raftstorm.checkers.consistency.record import is_write
+from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.consistency.staleness import Told, stale_reads, summary, told
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History

@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from raftstorm.checkers.consistency.record import is_write
-from raftstorm.checkers.consistency.words import did, moment
+from raftstorm.checkers.consistency.operation_text import did, moment
+from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.sequential.steps import Step

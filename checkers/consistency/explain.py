@@ -12,14 +12,14 @@ from typing import Final
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.levels import Level
-from raftstorm.checkers.consistency.pasts import server_of
-from raftstorm.checkers.consistency.record import INITIAL, Record
+from raftstorm.checkers.consistency.operation_text import MOST_TOLD, did
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record
 from raftstorm.checkers.consistency.refute import circle
 from raftstorm.checkers.consistency.shrink import shrink
-from raftstorm.checkers.consistency.words import MOST_TOLD, did
+from raftstorm.checkers.consistency.visibility import server_of
 from raftstorm.checkers.consistency.write_order import Circle, Wanted
 from raftstorm.checkers.history import READS
-from raftstorm.checkers.linearizability import words
+from raftstorm.checkers.linearizability import operation_text as words
 from raftstorm.checkers.verdict import Anomaly
 
 _RULES: Final = {

@@ -10,9 +10,9 @@ from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.consistency import sequential
 from raftstorm.checkers.consistency.eventual import converged, quiet_of
 from raftstorm.checkers.consistency.explain import explain, invented
-from raftstorm.checkers.consistency.finding import Finding
+from raftstorm.checkers.consistency.level_result import Finding
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
-from raftstorm.checkers.consistency.record import Record, record_of
+from raftstorm.checkers.consistency.reads_from import Record, record_of
 from raftstorm.checkers.consistency.refute import Wishes, all_keys, by_key, causal_witness, wishes
 from raftstorm.checkers.consistency.write_order import Circle
 from raftstorm.checkers.events import EventType

@@ -9,9 +9,9 @@ from collections.abc import Collection, Mapping, Sequence
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.levels import Level
-from raftstorm.checkers.consistency.one_order import OneOrder, only_writes
-from raftstorm.checkers.consistency.pasts import Circular, Pasts
-from raftstorm.checkers.consistency.record import INITIAL, Record
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record
+from raftstorm.checkers.consistency.total_order import OneOrder, only_writes
+from raftstorm.checkers.consistency.visibility import Circular, Pasts
 from raftstorm.checkers.consistency.write_order import Circle, KeyOrder, Wanted
 
 Wishes = Mapping[tuple[int, int], Wanted]

@@ -2,7 +2,7 @@
 
 1. Verify the order given by the reported log indexes.
 2. Refute it through a violation of causal consistency.
-3. Build an order greedily (one_order.py), guided by the causal constraints.
+3. Build an order greedily (total_order.py), guided by the causal constraints.
 4. Saturate the constraints, then run a bounded search (checkers/sequential/), with writes in real-time order.
 
 If none succeeds, the level is unknown.
@@ -15,16 +15,16 @@ from dataclasses import replace
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.consistency.finding import Finding
-from raftstorm.checkers.consistency.one_order import OneOrder, every_reader
-from raftstorm.checkers.consistency.record import INITIAL as INITIAL_SOURCE
-from raftstorm.checkers.consistency.record import Record, is_write
+from raftstorm.checkers.consistency.level_result import Finding
+from raftstorm.checkers.consistency.operation_text import MOST_TOLD, did
+from raftstorm.checkers.consistency.reads_from import INITIAL as INITIAL_SOURCE
+from raftstorm.checkers.consistency.reads_from import Record, is_write
 from raftstorm.checkers.consistency.shrink import shrink
-from raftstorm.checkers.consistency.words import MOST_TOLD, did
+from raftstorm.checkers.consistency.total_order import OneOrder, every_reader
 from raftstorm.checkers.consistency.write_order import Wanted
 from raftstorm.checkers.sequential.by_value import claimed_order, is_witness
 from raftstorm.checkers.sequential.explain import explain
-from raftstorm.checkers.sequential.order import Order
+from raftstorm.checkers.sequential.forced_order import Order
 from raftstorm.checkers.sequential.search import search
 from raftstorm.checkers.sequential.steps import INITIAL, Step
 from raftstorm.checkers.verdict import Anomaly

@@ -20,8 +20,8 @@ from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.consistency.record import INITIAL, Record, is_write
-from raftstorm.checkers.consistency.words import did
+from raftstorm.checkers.consistency.operation_text import did
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record, is_write
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 

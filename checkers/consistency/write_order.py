@@ -23,7 +23,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from raftstorm.checkers.consistency.record import INITIAL, Record, is_write
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record, is_write
 from raftstorm.checkers.history import PENDING
 
 _BEFORE_ALL = -1

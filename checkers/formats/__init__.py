@@ -4,7 +4,7 @@
     edn.py, json_objects.py   parse EDN and JSON; edn_lines.py transcodes large EDN files to JSON
     native.py, jepsen_*.py, elle_edn.py, porcupine_kv.py
                               formats with one record per event
-    rows.py, csv_rows.py, porcupine_json.py
+    operation_rows.py, csv_rows.py, porcupine_json.py
                               formats with one record per operation
     normalize.py              the steps that all formats share, ending in builder.py
     export.py                 writes a history for Knossos and Elle
@@ -25,17 +25,17 @@ from raftstorm.checkers.errors import BadOption, suggest
 from raftstorm.checkers.formats.csv_rows import read_csv
 from raftstorm.checkers.formats.detect import detected
 from raftstorm.checkers.formats.elle_edn import read_elle_edn
-from raftstorm.checkers.formats.jepsen import ReadOptions
+from raftstorm.checkers.formats.file_decoding import opened, strip_ci_prefixes
 from raftstorm.checkers.formats.jepsen_edn import read_jepsen_edn
 from raftstorm.checkers.formats.jepsen_json import read_jepsen_json
 from raftstorm.checkers.formats.jepsen_log import read_jepsen_log
+from raftstorm.checkers.formats.normalize import ReadOptions
+from raftstorm.checkers.formats.operation_rows import read_json_rows
 from raftstorm.checkers.formats.porcupine_json import read_etcd_report, read_porcupine_json
 from raftstorm.checkers.formats.porcupine_kv import read_porcupine_kv
 from raftstorm.checkers.formats.raftstorm import read_raftstorm
-from raftstorm.checkers.formats.rows import read_json_rows
-from raftstorm.checkers.formats.text import opened, strip_ci_prefixes
 from raftstorm.checkers.history import LARGE_BYTES, History, paused_gc
-from raftstorm.checkers.times import apply_order
+from raftstorm.checkers.timestamp_order import apply_order
 
 AUTO: Final = "auto"
 JEPSEN_EDN: Final = "jepsen-edn"

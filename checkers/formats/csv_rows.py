@@ -15,10 +15,10 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
-from raftstorm.checkers.formats.jepsen import ReadOptions
-from raftstorm.checkers.formats.objects import reject_deep
-from raftstorm.checkers.formats.rows import Row, history_from_rows, roles_of
-from raftstorm.checkers.formats.text import decoded
+from raftstorm.checkers.formats.file_decoding import decoded
+from raftstorm.checkers.formats.json_objects import reject_deep
+from raftstorm.checkers.formats.normalize import ReadOptions
+from raftstorm.checkers.formats.operation_rows import Row, history_from_rows, roles_of
 from raftstorm.checkers.history import History, HistoryError
 
 MAX_TITLE_LINES: Final = 20

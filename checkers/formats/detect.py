@@ -7,17 +7,17 @@ from itertools import islice
 from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.building import NO_OPERATIONS
 from raftstorm.checkers.formats.csv_rows import find_header
 from raftstorm.checkers.formats.edn import elements_of
+from raftstorm.checkers.formats.file_decoding import decoded
+from raftstorm.checkers.formats.history_builder import NO_OPERATIONS
 from raftstorm.checkers.formats.jepsen_log import logged
-from raftstorm.checkers.formats.maps import shown
+from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects
 from raftstorm.checkers.formats.micro_operations import OF_ELLE, TRANSACTION, is_transaction
-from raftstorm.checkers.formats.objects import is_json_lines, parse_objects
+from raftstorm.checkers.formats.operation_rows import roles_of
 from raftstorm.checkers.formats.porcupine_json import is_etcd_request
 from raftstorm.checkers.formats.porcupine_kv import FUNCTIONS
-from raftstorm.checkers.formats.rows import roles_of
-from raftstorm.checkers.formats.text import decoded
+from raftstorm.checkers.formats.records import shown
 from raftstorm.checkers.history import HistoryError
 
 _JSON: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*(?:\[\s*)?\{\s*"')

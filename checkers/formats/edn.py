@@ -31,7 +31,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
-from raftstorm.checkers.formats.text import MOST_EVENT_BYTES
+from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES
 from raftstorm.checkers.history import HistoryError
 
 

@@ -14,10 +14,10 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.formats.edn import KeyAndValue, elements_of, read_all
-from raftstorm.checkers.formats.maps import Line, line_of
-from raftstorm.checkers.formats.objects import parse_objects
-from raftstorm.checkers.formats.text import MOST_EVENT_BYTES, decoded, reject_large
-from raftstorm.checkers.formats.values import as_json
+from raftstorm.checkers.formats.edn_values import as_json
+from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES, decoded, reject_large
+from raftstorm.checkers.formats.json_objects import parse_objects
+from raftstorm.checkers.formats.records import Line, line_of
 
 MIN_TRANSCODED_BYTES: Final = 1 << 23
 """Below this size, loading the compiled loop costs more than it saves."""
@@ -40,7 +40,7 @@ def transcode_large(data: bytes) -> bytes | None:
         return None
     import numpy as np
 
-    from raftstorm.checkers.formats.kernels import transcode_lines
+    from raftstorm.checkers.formats.edn_transcoder import transcode_lines
 
     source, target = np.frombuffer(data, np.uint8), np.empty(2 * len(data) + 8, np.uint8)
     pieces: list[bytes | memoryview] = []

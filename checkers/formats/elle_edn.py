@@ -14,11 +14,11 @@ from typing import Any, Unpack
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.clients import has_processes
 from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
-from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
-from raftstorm.checkers.formats.maps import Line, in_order, shown
 from raftstorm.checkers.formats.micro_operations import OF_ELLE, TRANSACTION, is_transaction, whole
+from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.process_numbers import has_processes
+from raftstorm.checkers.formats.records import Line, in_order, shown
 from raftstorm.checkers.history import History, HistoryError
 
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 from typing import Final, Unpack
 
-from raftstorm.checkers.formats.building import READ_MODES
 from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
-from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
+from raftstorm.checkers.formats.history_builder import READ_MODES
+from raftstorm.checkers.formats.normalize import ReadOptions, history_of
 from raftstorm.checkers.formats.raftstorm import decode_standard_lines
 from raftstorm.checkers.history import History
 

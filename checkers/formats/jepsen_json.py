@@ -7,11 +7,11 @@ from typing import Unpack
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.elle_edn import elle_history
-from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
-from raftstorm.checkers.formats.maps import Line, line_of
+from raftstorm.checkers.formats.file_decoding import reject_large
+from raftstorm.checkers.formats.json_objects import parse_objects
 from raftstorm.checkers.formats.micro_operations import OF_ELLE, is_transaction
-from raftstorm.checkers.formats.objects import parse_objects
-from raftstorm.checkers.formats.text import reject_large
+from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.records import Line, line_of
 from raftstorm.checkers.history import History
 
 

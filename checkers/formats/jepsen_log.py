@@ -21,9 +21,9 @@ from typing import Any, Final, Unpack
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.edn import read_all
-from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
-from raftstorm.checkers.formats.maps import Line, shown
-from raftstorm.checkers.formats.text import decoded
+from raftstorm.checkers.formats.file_decoding import decoded
+from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.records import Line, shown
 from raftstorm.checkers.history import History, HistoryError
 
 _LOGGER: Final = re.compile(r"\bjepsen\.(?:util|print|core)(?: -|:)?\s+(?=[0-9]|:nemesis)")

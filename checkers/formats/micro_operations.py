@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.maps import Line
-from raftstorm.checkers.formats.values import as_json, as_text
+from raftstorm.checkers.formats.edn_values import as_json, as_text
+from raftstorm.checkers.formats.records import Line
 
 OF_ELLE: Final = ("append", "r", "w")
 OF_KNOSSOS: Final = ("read", "write")

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Any, Final, Unpack
 
-from raftstorm.checkers.formats.building import RETURNING
-from raftstorm.checkers.formats.jepsen import ReadOptions
-from raftstorm.checkers.formats.maps import shown
-from raftstorm.checkers.formats.objects import parse_objects
-from raftstorm.checkers.formats.rows import Row, history_from_rows
-from raftstorm.checkers.formats.text import reject_large
+from raftstorm.checkers.formats.file_decoding import reject_large
+from raftstorm.checkers.formats.history_builder import RETURNING
+from raftstorm.checkers.formats.json_objects import parse_objects
+from raftstorm.checkers.formats.normalize import ReadOptions
+from raftstorm.checkers.formats.operation_rows import Row, history_from_rows
+from raftstorm.checkers.formats.records import shown
 from raftstorm.checkers.history import History, HistoryError
 
 KV_CODES: Final = ("get", "put", "append")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, Unpack
 
-from raftstorm.checkers.formats.jepsen import ReadOptions
 from raftstorm.checkers.formats.jepsen_edn import read_edn_events
+from raftstorm.checkers.formats.normalize import ReadOptions
 from raftstorm.checkers.history import History, HistoryError
 
 FUNCTIONS: Final = ("get", "put", "append", "delete")

@@ -11,18 +11,18 @@ from itertools import islice
 from typing import Final, Unpack
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.formats.building import FINAL_READ, RETURNING
 from raftstorm.checkers.formats.edn import MOST_NESTED
-from raftstorm.checkers.formats.independent import may_hold_key
-from raftstorm.checkers.formats.jepsen import ReadOptions
+from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES
+from raftstorm.checkers.formats.history_builder import FINAL_READ, RETURNING
+from raftstorm.checkers.formats.independent_keys import may_hold_key
 from raftstorm.checkers.formats.jepsen_json import history_from_json, json_records
-from raftstorm.checkers.formats.maps import INTERPRETED, unused_fields_remark
+from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects, reject_deep
 from raftstorm.checkers.formats.micro_operations import TRANSACTION, is_transaction, whole
-from raftstorm.checkers.formats.objects import is_json_lines, parse_objects, reject_deep
-from raftstorm.checkers.formats.text import MOST_EVENT_BYTES
+from raftstorm.checkers.formats.normalize import ReadOptions
+from raftstorm.checkers.formats.records import INTERPRETED, unused_fields_remark
 from raftstorm.checkers.history import History, HistoryError, as_lines, complete_lines, decode
 from raftstorm.checkers.nil_reads import apply_nil_meaning
-from raftstorm.checkers.times import note_backward_times
+from raftstorm.checkers.timestamp_order import note_backward_times
 
 SAMPLE_SIZE: Final = 100
 

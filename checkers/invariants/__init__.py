@@ -12,9 +12,9 @@ from raftstorm.checkers.invariants.exactly_once import ExactlyOnce
 from raftstorm.checkers.invariants.exceptions import UnhandledExceptions
 from raftstorm.checkers.invariants.fenced_locks import FencedLocks
 from raftstorm.checkers.invariants.lease_times import LeaseTimes
+from raftstorm.checkers.invariants.log_order import OneOrder
 from raftstorm.checkers.invariants.long_fork import LongFork
 from raftstorm.checkers.invariants.monotonic import Monotonic
-from raftstorm.checkers.invariants.one_order import OneOrder
 from raftstorm.checkers.invariants.set_full import SetFull
 from raftstorm.checkers.invariants.total_queue import TotalQueue
 from raftstorm.checkers.invariants.unique_ids import UniqueIds

@@ -16,8 +16,8 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.failover import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
+from raftstorm.checkers.invariants.outages import NS, done_ns, served_row, width_s
 from raftstorm.checkers.invariants.recovery import Recovery, by_kind
-from raftstorm.checkers.invariants.served import NS, done_ns, served_row, width_s
 from raftstorm.checkers.verdict import Result
 
 TOLD: Final = "Informational: the share of operations served, and the recovery time after faults."

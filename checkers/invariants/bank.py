@@ -5,7 +5,7 @@ The total is given, or is that of the initial balances, or otherwise that of the
 
 If the initial balances are known and reads are linearizable, there is a stronger check: a read's balances are the
 initial ones, changed by every transfer that was acknowledged before the read began, and by some of those that overlap
-it or without a response. A search decides whether some choice of these results in the balances (subset.py). The
+it or without a response. A search decides whether some choice of these results in the balances (subset_sum.py). The
 question is NP-complete, so the search for one read is bounded; if it gives up, the verdict is unknown.
 """
 
@@ -20,8 +20,8 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns, listing
-from raftstorm.checkers.invariants.subset import Balances, Change, Undecided, Unknowns
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.subset_sum import Balances, Change, Undecided, Unknowns
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 

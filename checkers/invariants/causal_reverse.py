@@ -30,8 +30,8 @@ from raftstorm.checkers.checker import Budget, NotOfModel, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.invariants.single_writes import named, transactions_of
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.read_write_transactions import named, transactions_of
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 

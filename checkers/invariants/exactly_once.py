@@ -29,8 +29,8 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns, times
 from raftstorm.checkers.invariants.set_full import Outcomes
-from raftstorm.checkers.invariants.sightings import Sightings
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.set_observations import Sightings
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 

@@ -17,8 +17,8 @@ from statistics import median_high
 from typing import Any, Final
 
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.outages import NS, done_ns, is_served, is_write
 from raftstorm.checkers.invariants.recovery import Window
-from raftstorm.checkers.invariants.served import NS, done_ns, is_served, is_write
 
 STOPPING_FAULTS: Final = ("kill", "pause", "power")
 OPAQUE_FAULTS: Final = ("membership", "replace", "restart")

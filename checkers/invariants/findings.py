@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.words import value
+from raftstorm.checkers.linearizability.operation_text import value
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MOST_TOLD: Final = 5

@@ -4,7 +4,7 @@ Transactions insert keys, each key once, and others read several keys. If one re
 not x, then no order of the two inserts explains both: parallel snapshot isolation permits that, snapshot isolation and
 everything stronger does not (Sovran et al., "Transactional storage for geo-replicated systems", SOSP 2011, section 3).
 With more reads, of overlapping groups of keys, the same contradiction can involve more steps. All of them are cycles of
-the same graph (snapshots.py), so all are found, in time nearly proportional to the length of the history.
+the same graph (snapshot_reads.py), so all are found, in time nearly proportional to the length of the history.
 
 Keys that were inserted more than once (attempts that certainly failed do not count) prove nothing here and make the
 verdict unknown. What a transaction reads from a key that it writes itself is ignored. A value that nobody had inserted
@@ -22,9 +22,9 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.invariants.single_writes import named, transactions_of
-from raftstorm.checkers.invariants.snapshots import Order, Snapshot, moved
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.read_write_transactions import named, transactions_of
+from raftstorm.checkers.invariants.snapshot_reads import Order, Snapshot, moved
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
 PROMISE: Final = "All readers see the inserts in one order."

@@ -22,9 +22,9 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.invariants.single_writes import named, transactions_of
-from raftstorm.checkers.invariants.snapshots import Order, Snapshot, moved
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.read_write_transactions import named, transactions_of
+from raftstorm.checkers.invariants.snapshot_reads import Order, Snapshot, moved
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
 PROMISE: Final = "No read sees an increasing number decrease."

@@ -19,7 +19,7 @@ import numpy as np
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.served import NS, Times, done_ns, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS, Times, done_ns, is_served, is_write
 
 NORMAL_SHARE: Final = 0.5
 HEAL: Final = "heal"

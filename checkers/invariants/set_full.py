@@ -11,9 +11,9 @@ An element is *known* once an add of it was acknowledged, or a read saw it. It i
 
 A read may also see something **unexpected** (an element that nobody had added by then, or whose adds certainly failed),
 have an element **twice**, or bring a removed element **back**: it sees it although it began after the remove was
-acknowledged and no add can have come since. Removes may explain why an element is missing (sightings.py says exactly
-when). Each element is checked separately, by operations that complete before others begin: for elements without removes
-that is all that linearizability implies for them one by one.
+acknowledged and no add can have come since. Removes may explain why an element is missing (set_observations.py says
+exactly when). Each element is checked separately, by operations that complete before others begin: for elements without
+removes that is all that linearizability implies for them one by one.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns, times
-from raftstorm.checkers.invariants.sightings import NEVER, NO_TIME, Numbers, Sightings
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.set_observations import NEVER, NO_TIME, Numbers, Sightings
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.stats import quantiles
 from raftstorm.checkers.verdict import Result

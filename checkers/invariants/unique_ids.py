@@ -11,7 +11,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
 PROMISE: Final = "No id is handed out twice."

@@ -30,7 +30,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 

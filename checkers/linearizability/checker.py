@@ -10,7 +10,7 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.register import LONG, RegisterResult, check_long, check_short
-from raftstorm.checkers.linearizability.versions import against_versions, without_versions
+from raftstorm.checkers.linearizability.versioned_values import against_versions, without_versions
 from raftstorm.checkers.operation import Table
 from raftstorm.checkers.per_key import Certified, KeyAnswer, by_key, together
 from raftstorm.checkers.verdict import Verdict

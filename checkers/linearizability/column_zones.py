@@ -17,7 +17,7 @@ import numpy as np
 from raftstorm.checkers.columns import NONE, Column, Mask
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ
 from raftstorm.checkers.linearizability.clusters import Ambiguous
-from raftstorm.checkers.linearizability.columns import INITIAL, ActionColumns
+from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns
 from raftstorm.checkers.linearizability.zones import BEFORE_ALL
 
 AFTER_ALL = np.iinfo(np.int64).max

@@ -25,14 +25,14 @@ from itertools import pairwise
 from typing import Any
 
 from raftstorm.checkers.canonical import canonical
-from raftstorm.checkers.contradiction import MOST_TOLD, Case, Story, at_most, listed, together
+from raftstorm.checkers.counterexample import MOST_TOLD, Case, Story, at_most, listed, together
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability import words
+from raftstorm.checkers.linearizability import operation_text as words
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value, needs
-from raftstorm.checkers.linearizability.needed import NOBODY_CARES
+from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
+from raftstorm.checkers.linearizability.prefix_states import Known
 from raftstorm.checkers.linearizability.shrink import Shrunk
-from raftstorm.checkers.linearizability.situations import Known
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -40,7 +40,8 @@ def explain(shrunk: Shrunk, operations: Sequence[Operation], everything: Sequenc
     """Builds the anomaly for one key. `everything` holds the actions of all `operations`.
 
     The details contain `minimal` (False if shrinking was cut short), `also_told_of` (other operations in the text),
-    `possible_writes` (other writes of the observed values), `cut` (see ending.py) and `known` (see situations.py).
+    `possible_writes` (other writes of the observed values), `cut` (see shrink_suffix.py) and `known` (see
+    prefix_states.py).
     """
     case = _Case(shrunk, operations, everything, initial)
     kind, text, also = case.describe()

@@ -14,7 +14,7 @@ Each pruning rule drops only configurations that another one covers:
 - Twins: identical open actions are taken in order of return, with indeterminate ones last.
 - Dominance: given the same state and compare-and-sets, a configuration dominates if it has more reads done, fewer
   indeterminate actions used, and more free writes.
-- States that no later action observes are merged (needed.py), and an append that leads to one is deferred.
+- States that no later action observes are merged (live_values.py), and an append that leads to one is deferred.
 - Indeterminate writes that are never observed are removed first (zones.py, step 1).
 
 Indeterminate actions stay open forever and multiply the configurations. So a sweep (sweep.py) first runs without them.
@@ -33,8 +33,8 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.linearizability.actions import Action, Value, without_unseen
-from raftstorm.checkers.linearizability.earliest import beginning
 from raftstorm.checkers.linearizability.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.linearizability.shortest_prefix import beginning
 from raftstorm.checkers.linearizability.sweep import NO_LIMIT, Sweep, unfold
 
 WIDTH: Final = 24

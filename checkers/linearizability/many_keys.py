@@ -19,9 +19,9 @@ from raftstorm.checkers.columns import NONE, Column, Mask, Operations
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability import column_zones
 from raftstorm.checkers.linearizability.actions import WRITE
-from raftstorm.checkers.linearizability.columns import INITIAL, ActionColumns, action_columns
+from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns, action_columns
+from raftstorm.checkers.linearizability.integer_codes import WholeNumbers
 from raftstorm.checkers.linearizability.register import ONE_WRITER, ZONES, check_register
-from raftstorm.checkers.linearizability.whole_numbers import WholeNumbers
 from raftstorm.checkers.verdict import Verdict
 
 MOST: Final = 10_000

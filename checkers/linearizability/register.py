@@ -14,12 +14,12 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import frontier, zones
 from raftstorm.checkers.linearizability.actions import Action, Value, actions
 from raftstorm.checkers.linearizability.clusters import Ambiguous
-from raftstorm.checkers.linearizability.earliest import first
-from raftstorm.checkers.linearizability.ending import smallest
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome
+from raftstorm.checkers.linearizability.shortest_prefix import first
 from raftstorm.checkers.linearizability.shrink import IsContradiction, shrink
-from raftstorm.checkers.linearizability.tries import Looks, Tries
+from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
+from raftstorm.checkers.linearizability.shrink_suffix import smallest
 from raftstorm.checkers.verdict import Anomaly, Verdict
 
 ZONES: Final = "zones (Gibbons and Korach)"
@@ -62,7 +62,7 @@ def check_register(
 def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) -> RegisterResult | None:
     """Checks with the vectorised algorithm, or returns None if it does not apply."""
     from raftstorm.checkers.columns import Operations  # imports numpy, which short histories avoid
-    from raftstorm.checkers.linearizability.long import decide_long
+    from raftstorm.checkers.linearizability.long_register import decide_long
 
     tries = Tries.after(Looks(budget), len(operations), budget)
     try:

@@ -21,7 +21,7 @@ import msgspec
 from raftstorm.checkers.checker import OutOfTime
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability.actions import APPEND, IMPOSSIBLE, READ, WRITE, Action, Value, without_unseen
-from raftstorm.checkers.linearizability.situations import Known
+from raftstorm.checkers.linearizability.prefix_states import Known
 
 MANY: Final = 64
 """From this many actions on, whole groups are tried first."""
@@ -33,7 +33,7 @@ IsContradiction = Callable[[Sequence[Action]], bool]
 class Shrunk:
     """A counterexample: `core` is invalid even given `context`, the weakened writes of the values that it observes.
 
-    `minimal` is False if shrinking was cut short. For `cut` see ending.py, and for `known` see situations.py.
+    `minimal` is False if shrinking was cut short. For `cut` see shrink_suffix.py, and for `known` see prefix_states.py.
     """
 
     core: Sequence[Action]

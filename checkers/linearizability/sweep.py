@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, WRITE, Action, Value
-from raftstorm.checkers.linearizability.needed import NOBODY_CARES, Needed, append
+from raftstorm.checkers.linearizability.live_values import NOBODY_CARES, Needed, append
 from raftstorm.checkers.linearizability.open_actions import Open, events, slots
 
 STEPS_FOR_EACH: Final = 32

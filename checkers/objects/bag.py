@@ -16,8 +16,8 @@ from typing import Final
 
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence
-from raftstorm.checkers.objects.lives import NEVER, Lives
-from raftstorm.checkers.objects.moments import Dues, choose, hasten, never_empty
+from raftstorm.checkers.objects.empty_intervals import Dues, choose, hasten, never_empty
+from raftstorm.checkers.objects.lifetimes import NEVER, Lives
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
 
 NAME: Final = "elements one by one, log-linear"

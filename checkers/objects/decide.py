@@ -12,13 +12,13 @@ from raftstorm.checkers.models import MODELS, Action, Model, State
 from raftstorm.checkers.models.counters import Counter
 from raftstorm.checkers.objects import (
     bag,
+    counter_bounds,
     fifo,
-    fifo_pairs,
+    fifo_search,
     greedy,
     lifo,
-    lifo_depth,
-    membership,
-    sums,
+    lifo_search,
+    set_membership,
     unordered_search,
 )
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach, merged
@@ -41,7 +41,7 @@ FAST: Final[Mapping[str, Fast]] = {
     "fifo-queue": Fast(fifo.NAME, fifo.decide, "no element was enqueued twice"),
     "unordered-queue": Fast(bag.NAME, bag.decide, "it was never found empty, or no element was enqueued twice"),
     "stack": Fast(lifo.NAME, lifo.decide, "no element was pushed twice"),
-    "set": Fast(membership.NAME, membership.decide, "no element was added twice"),
+    "set": Fast(set_membership.NAME, set_membership.decide, "no element was added twice"),
 }
 
 
@@ -53,9 +53,9 @@ class Thorough(NamedTuple):
 
 
 THOROUGH: Final[Mapping[str, Thorough]] = {
-    "fifo-queue": Thorough(fifo_pairs.NAME, fifo_pairs.decide),
+    "fifo-queue": Thorough(fifo_search.NAME, fifo_search.decide),
     "unordered-queue": Thorough(unordered_search.NAME, unordered_search.decide),
-    "stack": Thorough(lifo_depth.NAME, lifo_depth.decide),
+    "stack": Thorough(lifo_search.NAME, lifo_search.decide),
 }
 
 
@@ -72,7 +72,9 @@ def decide(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequ
     relevant = model.relevant(actions)
     if type(model) is Counter:
         with suppress(OutOfReach):
-            return Decision(sums.decide(relevant, begins_new=not starts), sums.NAME, "two reads are conclusive")
+            return Decision(
+                counter_bounds.decide(relevant, begins_new=not starts), counter_bounds.NAME, "two reads are conclusive"
+            )
     if starts:
         return Decision(search(model, relevant, budget, starts), SEARCH, "the start of the history was dropped")
     decisions = []

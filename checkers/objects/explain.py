@@ -25,16 +25,16 @@ from dataclasses import dataclass
 from typing import cast
 
 from raftstorm.checkers.canonical import canonical, from_canonical
-from raftstorm.checkers.contradiction import MOST_TOLD, Case, Story, at_most, listed, together
+from raftstorm.checkers.counterexample import MOST_TOLD, Case, Story, at_most, listed, together
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.models import Action, Model
 from raftstorm.checkers.models.containers import ADDS, Container, asks_for_absence, found_empty, mentioned
 from raftstorm.checkers.models.model import Value
 from raftstorm.checkers.models.sets import shown_twice
-from raftstorm.checkers.objects import words
-from raftstorm.checkers.objects.beginnings import hint
+from raftstorm.checkers.objects import operation_text as words
+from raftstorm.checkers.objects.initial_value_hint import hint
 from raftstorm.checkers.objects.shrink import Shrunk
 from raftstorm.checkers.verdict import Anomaly
 
@@ -43,7 +43,7 @@ def explain(model: Model, shrunk: Shrunk, operations: Sequence[Operation], *, be
     """Builds the anomaly for one object. `begun` is True if an initial value was given.
 
     The details contain `minimal` (False if shrinking was cut short), `also_told_of` (other operations in the text),
-    `possible` (related operations outside the counterexample) and `cut` (see cuts.py).
+    `possible` (related operations outside the counterexample) and `cut` (see prefix_removal.py).
     """
     case = _Case(shrunk, operations, model, begun)
     kind, text, also = case.describe()
@@ -229,7 +229,7 @@ class _Case(Case[Action]):
         if adds[0].returned > lookup.invoked or _saw(lookup, adds[0].call.input):
             return None
         without = "" if lookup.call.f == "contains" else f" without {_format_element(adds[0].call.input)}"
-        return "lost-element", f"{words.did(self.op(lookup))}{without}, after {words.had_been(self.op(adds[0]))}", ()
+        return ("lost-element", f"{words.did(self.op(lookup))}{without}, after {words.had_been(self.op(adds[0]))}", ())
 
     def _lock_conflict(self) -> Story | None:
         """Describes two lock operations that conflict regardless of earlier ones."""

@@ -3,7 +3,7 @@
 Henzinger, Sezgin and Vafeiadis ("Aspect-Oriented Linearizability Proofs", CONCUR 2013) classify the
 violations of a queue; Lee and Mathur (arXiv 2410.04581) and Abdulla et al. (arXiv 2509.17795) check it in
 O(n log n), for histories without indeterminate dequeues. The proof below covers those too. It uses the terms of
-lives.py.
+lifetimes.py.
 
 1. Order. Without empty dequeues, a linearization is an order of the elements in which a comes before b wherever
    a.added_by <= b.added_from (then a was added before b: a -> b) or a.taken_by <= b.taken_from (then a was taken before
@@ -23,20 +23,20 @@ lives.py.
    deadline is at most b.taken_from, and b's is later: its own `taken_by` is, and so is that of each c with b -> c, or c
    => b.
 
-3. Empty dequeues. Let each have a moment p that is not covered (moments.py). Then element a is on one side of each p:
-   after it if a.taken_from > p (a.added_by > p then, for p is not covered), else before it. Let an element's epoch be
-   the number of moments p < a.taken_from. If a => b then a.taken_from < a.taken_by <= b.taken_from: b's epoch is not
-   before a's. If a -> b and p < a.taken_from then p < a.added_by <= b.added_from <= b.taken_from: the same. So elements
-   can be ordered by epoch first; within an epoch as in 2. Adding and taking, as in 1, but not before the last p before
-   the epoch: for an a after p both p < a.added_by and p < a.taken_by; and those before p need no moment later than p,
-   for their `added_from` and `taken_from` are not later. So the queue is empty at every p.
+3. Empty dequeues. Let each have a moment p that is not covered (empty_intervals.py). Then element a is on one side of
+   each p: after it if a.taken_from > p (a.added_by > p then, for p is not covered), else before it. Let an element's
+   epoch be the number of moments p < a.taken_from. If a => b then a.taken_from < a.taken_by <= b.taken_from: b's epoch
+   is not before a's. If a -> b and p < a.taken_from then p < a.added_by <= b.added_from <= b.taken_from: the same. So
+   elements can be ordered by epoch first; within an epoch as in 2. Adding and taking, as in 1, but not before the last
+   p before the epoch: for an a after p both p < a.added_by and p < a.taken_by; and those before p need no moment later
+   than p, for their `added_from` and `taken_from` are not later. So the queue is empty at every p.
 
 4. Lost elements. If a -> b for an element b that is known to be taken, a has to be gone before b is: it is due by b's
    `taken_by`; if it is due through an element that is itself due, it is through that one's b. Others stay to the end.
-   moments.py says whether indeterminate dequeues suffice, and at which moments the queue can be empty. Elements get
-   unknown dequeues in the order in which they are due, and then have lifetimes like the others, taken before they are
-   due. The only thing that an indeterminate dequeue's interval asks for is its beginning; so if 2 finds a cycle now, it
-   is one with an element removed after its deadline, or one of elements that are known to be taken.
+   empty_intervals.py says whether indeterminate dequeues suffice, and at which moments the queue can be empty. Elements
+   get unknown dequeues in the order in which they are due, and then have lifetimes like the others, taken before they
+   are due. The only thing that an indeterminate dequeue's interval asks for is its beginning; so if 2 finds a cycle
+   now, it is one with an element removed after its deadline, or one of elements that are known to be taken.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ from itertools import accumulate
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.lives import NEVER, Life, Lives
-from raftstorm.checkers.objects.moments import Due, Dues, choose, hasten, never_empty
+from raftstorm.checkers.objects.empty_intervals import Due, Dues, choose, hasten, never_empty
+from raftstorm.checkers.objects.lifetimes import NEVER, Life, Lives
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, once
 
 NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeiadis; Lee and Mathur)"

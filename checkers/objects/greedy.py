@@ -19,7 +19,7 @@ from typing import Final
 
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.containers import ADDS, DRAIN, mentioned
-from raftstorm.checkers.objects.lives import NEVER
+from raftstorm.checkers.objects.lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import Linearizable
 
 NAME: Final = "greedy linearization"

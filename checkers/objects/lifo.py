@@ -2,7 +2,7 @@
 
 Lee and Mathur (arXiv 2410.04581) repeatedly remove elements that can be at the bottom, in O(n log n);
 Abdulla et al. (arXiv 2509.17795) do it in O(n^2) and show errors in earlier algorithms. A full proof follows, in the
-terms of lives.py. Elements that are never popped stay to the end, which is as if they were popped after everything
+terms of lifetimes.py. Elements that are never popped stay to the end, which is as if they were popped after everything
 else, in some order.
 
 1. Loose elements. If a.taken_from < a.added_by there is a moment at which a can be pushed and popped at once. This is
@@ -23,7 +23,7 @@ else, in some order.
    before s (its `added_by` is not smaller) and none begins after t (its `taken_from` is not larger). So a is taken
    away; what is no longer covered then splits the rest, by 2.
 
-4. Speed. Covered moments are counts in a tree (counts.py): taking a away lowers a range, and what falls to 0 is
+4. Speed. Covered moments are counts in a tree (segment_tree.py): taking a away lowers a range, and what falls to 0 is
    found in it and never looked at again. Parts only become smaller: s grows, t shrinks; so a.added_from < s and
    t < a.taken_by stay true once they are, and each is found once, by the smallest `added_from` of a range of
    elements, and then, among those, the largest `taken_by`.
@@ -42,10 +42,10 @@ from itertools import accumulate, islice
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.counts import NONE, Counts
-from raftstorm.checkers.objects.lives import NEVER, Life, Lives
-from raftstorm.checkers.objects.moments import choose, cover, events_of, uncovered
+from raftstorm.checkers.objects.empty_intervals import choose, cover, events_of, uncovered
+from raftstorm.checkers.objects.lifetimes import NEVER, Life, Lives
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach
+from raftstorm.checkers.objects.segment_tree import NONE, Counts
 
 AT_THE_END: Final = NEVER - 1
 """The notional removal time of elements that are never popped."""

@@ -7,7 +7,7 @@ Actions are only weakened, in ways that preserve linearizability:
   go to another removal;
 - actions that become irrelevant (Model.relevant) are dropped;
 - actions invoked after the whole core has returned are dropped;
-- the start of the history may be cut off (cuts.py).
+- the start of the history may be cut off (prefix_removal.py).
 
 The initial value is never weakened. Weakening is monotonic, so one pass gives a minimal set. It starts with halves,
 because most actions are not needed. The cut is found by binary search.
@@ -26,9 +26,9 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.models import UNKNOWN, Action, Model
 from raftstorm.checkers.models.containers import ADDS, DRAIN, TAKES, mentioned
 from raftstorm.checkers.models.model import Value
-from raftstorm.checkers.objects.cuts import after, beginnings, can_be_cut, weakened
 from raftstorm.checkers.objects.decide import decide
 from raftstorm.checkers.objects.outcome import Contradiction
+from raftstorm.checkers.objects.prefix_removal import after, beginnings, can_be_cut, weakened
 
 MOST_TRIES: Final = 1_000
 MOST_TIMES: Final = 3

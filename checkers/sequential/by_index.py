@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.sequential.places import Window, unplaced
-from raftstorm.checkers.sequential.refused import refused_matches
+from raftstorm.checkers.sequential.cas_mismatches import refused_matches
+from raftstorm.checkers.sequential.index_assignment import Window, unplaced
 from raftstorm.checkers.sequential.steps import INITIAL, Step, describe, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 

@@ -3,7 +3,7 @@
 After ruling out impossible compare-and-set responses, it tries three methods, cheapest first:
 
 1. Verify the order of the reported log indexes as a candidate witness.
-2. Saturate the ordering constraints (order.py) in polynomial time. A cycle is a counterexample.
+2. Saturate the ordering constraints (forced_order.py) in polynomial time. A cycle is a counterexample.
 3. Run a bounded search (search.py). If that is inconclusive, the verdict is unknown.
 """
 
@@ -14,9 +14,9 @@ from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.sequential.cas_mismatches import refused_matches
 from raftstorm.checkers.sequential.explain import explain
-from raftstorm.checkers.sequential.order import Order, UnwrittenValue
-from raftstorm.checkers.sequential.refused import refused_matches
+from raftstorm.checkers.sequential.forced_order import Order, UnwrittenValue
 from raftstorm.checkers.sequential.search import search
 from raftstorm.checkers.sequential.steps import INITIAL, AmbiguousValues, Step, describe, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict

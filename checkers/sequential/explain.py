@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.sequential.order import Edge, Order, Why
+from raftstorm.checkers.sequential.forced_order import Edge, Order, Why
 from raftstorm.checkers.sequential.steps import Step, describe, observed
 from raftstorm.checkers.verdict import Anomaly
 

@@ -8,7 +8,7 @@ for, and memoizes dead ends.
 from __future__ import annotations
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.sequential.order import Order
+from raftstorm.checkers.sequential.forced_order import Order
 from raftstorm.checkers.sequential.steps import INITIAL
 
 _SPEND_EVERY = 1024

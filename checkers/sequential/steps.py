@@ -16,7 +16,7 @@ from typing import Any, Final
 from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.linearizability.words import value
+from raftstorm.checkers.linearizability.operation_text import value
 
 KeyedValue = tuple[str | None, bytes]
 """A key and an encoded value."""

@@ -4,7 +4,7 @@ Everything here follows from what every node writes about itself (docs/reference
 
     elections.py   at most one leader in a term; a term never goes back, and has one vote of each node
     leaders.py     a leader's log does not get shorter, and is as long as what earlier terms have committed
-    kept.py        what was on a node's disk stays there, unless a fault has changed it (disks.py)
+    durability.py        what was on a node's disk stays there, unless a fault has changed it (disks.py)
     terms.py       terms never go back along a log, so what was removed from one stays away
     states.py      nodes that have applied the same index have applied the same entries, and their snapshots are equal
     members.py     nodes with the same log use the same configuration

@@ -4,17 +4,17 @@ The method is that of Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
 2020), based on Adya, "Weak Consistency" (1999). If written values are unique, reads reveal dependencies between
 transactions. A cycle of dependencies is an anomaly, classified by its edges. Reading order:
 
-1. models.py: anomalies, and the levels that forbid them
-2. table.py: the history as columns; within.py: errors inside one transaction
+1. isolation_levels.py: anomalies, and the levels that forbid them
+2. table.py: the history as columns; internal_consistency.py: errors inside one transaction
 3. lists.py, list_findings.py, list_edges.py: version order, anomalies and dependencies of lists
 4. registers.py, register_findings.py, register_edges.py: the same for registers
 5. graph.py: the dependency graph; cycles.py, loops.py, kernels.py: its shortest cycles
-6. explain.py, findings.py, words.py: descriptions of anomalies
+6. explain.py, findings.py, transaction_text.py: descriptions of anomalies
 7. proof.py, exact/: the exact decision when the graph has no forbidden cycle
 8. checker.py: the entry points
 """
 
 from raftstorm.checkers.transactions.checker import ListAppend, RwRegister
-from raftstorm.checkers.transactions.models import canonical_model
+from raftstorm.checkers.transactions.isolation_levels import canonical_model
 
 __all__ = ["ListAppend", "RwRegister", "canonical_model"]

@@ -21,8 +21,7 @@ from raftstorm.checkers.transactions.cycles import Circles, find
 from raftstorm.checkers.transactions.explain import Because, explain
 from raftstorm.checkers.transactions.findings import Finding
 from raftstorm.checkers.transactions.graph import Edges
-from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.models import (
+from raftstorm.checkers.transactions.isolation_levels import (
     canonical_model,
     implies,
     left_open,
@@ -30,6 +29,7 @@ from raftstorm.checkers.transactions.models import (
     ruled_out,
     weakest,
 )
+from raftstorm.checkers.transactions.lists import Lists
 from raftstorm.checkers.transactions.proof import prove
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.transactions.table import FAIL, INFO, OK, Table, Writers, tabulate

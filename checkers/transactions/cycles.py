@@ -55,7 +55,7 @@ from raftstorm.checkers.transactions.graph import (
     components,
     in_circles,
 )
-from raftstorm.checkers.transactions.models import FORMS, PROCESS, REALTIME, implied
+from raftstorm.checkers.transactions.isolation_levels import FORMS, PROCESS, REALTIME, implied
 from raftstorm.checkers.transactions.table import Bools, Integers, Table
 
 KINDS: Final = ("G0", "G1c", "G-single", "G-nonadjacent", "G2-item")

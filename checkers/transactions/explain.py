@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.cycles import Circle, classify
 from raftstorm.checkers.transactions.findings import nodes
 from raftstorm.checkers.transactions.graph import NAMES, PROCESS_ORDER, REALTIME_ORDER
 from raftstorm.checkers.transactions.table import Table
-from raftstorm.checkers.transactions.words import A, B
+from raftstorm.checkers.transactions.transaction_text import A, B
 from raftstorm.checkers.verdict import Anomaly
 
 

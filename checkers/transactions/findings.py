@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Any, Final
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.table import Table
 from raftstorm.checkers.verdict import Anomaly
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import numpy as np
 
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.explain import Reason
 from raftstorm.checkers.transactions.graph import RW, WR, WW, WW_OF_UNKNOWN, Edges
 from raftstorm.checkers.transactions.lists import Lists
 from raftstorm.checkers.transactions.table import INFO, NOWHERE, Integers
-from raftstorm.checkers.transactions.words import A, B, C
+from raftstorm.checkers.transactions.transaction_text import A, B, C
 
 
 def add_edges(edges: Edges, lists: Lists) -> None:

@@ -8,7 +8,7 @@
 | G1a | a read contains an append of a failed transaction |
 | G1b | a read ends in the middle of another transaction's appends |
 | dirty-update | a committed append follows that of a failed transaction |
-| internal, future-read | see within.py |
+| internal, future-read | see internal_consistency.py |
 | lost-update | two transactions read the same version of a key, and both appended to it |
 
 Vectorised tests select candidates, which are then examined step by step.
@@ -21,11 +21,11 @@ from itertools import chain
 
 import numpy as np
 
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.findings import Finding, finding, tell
+from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
 from raftstorm.checkers.transactions.lists import Lists
 from raftstorm.checkers.transactions.table import FAIL, INFO, NOWHERE, OK, Bools, Integers
-from raftstorm.checkers.transactions.within import future_read, internal_of_lists
 from raftstorm.checkers.verdict import Anomaly
 
 

@@ -9,8 +9,8 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.transactions.exact.counterexample import Counterexample
 from raftstorm.checkers.transactions.exact.decide import minimize, refute
 from raftstorm.checkers.transactions.exact.problem import LEVELS, build_problem
+from raftstorm.checkers.transactions.isolation_levels import implies, ruled_out
 from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.models import implies, ruled_out
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.verdict import Anomaly
 

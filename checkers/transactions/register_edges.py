@@ -6,7 +6,7 @@ from typing import Final
 
 import numpy as np
 
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.explain import Reason
 from raftstorm.checkers.transactions.graph import (
     ANY_RW,
@@ -22,7 +22,7 @@ from raftstorm.checkers.transactions.graph import (
 )
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.transactions.table import Integers
-from raftstorm.checkers.transactions.words import A, B, C, D
+from raftstorm.checkers.transactions.transaction_text import A, B, C, D
 
 BY_READS: Final = RW_BY_READS | WW_BY_READS
 BY_PROCESS: Final = RW_BY_PROCESS | WW_BY_PROCESS

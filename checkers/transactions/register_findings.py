@@ -6,7 +6,7 @@
 | G1a | a read returns a write of a failed transaction |
 | G1b | a read returns a value that its writer later overwrote |
 | dirty-update | a transaction read a failed transaction's write, and then wrote the same key |
-| internal, future-read | see within.py |
+| internal, future-read | see internal_consistency.py |
 | lost-update | two transactions read the same version of a key, and both wrote the key |
 | cyclic-versions | versions of a key overwrite each other in a cycle |
 """
@@ -18,11 +18,11 @@ from typing import Any
 
 import numpy as np
 
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.findings import Finding, finding, tell
+from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_registers
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.transactions.table import FAIL, OK, Bools, Integers
-from raftstorm.checkers.transactions.within import future_read, internal_of_registers
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -93,9 +93,7 @@ def _internal_anomalies(registers: Registers) -> list[Finding]:
         if (wrong := internal_of_registers(steps)) is not None:
             _, key, shown = steps[wrong[0]]
             expected = words.value(wrong[1])
-            text = (
-                f"T1 read {words.name(key)} as {words.value(shown)}, after its own steps had shown it to be {expected}"
-            )
+            text = f"T1 read {words.name(key)} as {words.value(shown)}, but its own steps had left it at {expected}"
             internal.append(tell(table, "internal", [txn], text, key))
         if (early := future_read(steps)) is not None:
             (_, key, shown) = steps[early[0]]

@@ -16,9 +16,9 @@ import msgspec
 
 from raftstorm.checkers import library
 from raftstorm.checkers.formats import AUTO, READERS, read
-from raftstorm.checkers.formats.text import MOST_BYTES
+from raftstorm.checkers.formats.file_decoding import MOST_BYTES
 from raftstorm.checkers.history import History, HistoryError
-from raftstorm.checkers.times import ORDERS
+from raftstorm.checkers.timestamp_order import ORDERS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.wording import plainly
+from raftstorm.checkers.validation_messages import plainly
 from raftstorm.harness.batch import durations
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.exact import check_names

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.faults import BYPASS
+from raftstorm.checkers.fault_coverage import BYPASS
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.barrier import Barrier, PacketFilter

@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.validation_messages import plainly
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.checkers.wording import plainly
 from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError

@@ -9,14 +9,14 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.faults import FaultCoverage
+from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
-from raftstorm.checkers.judge import judge
-from raftstorm.checkers.logs import NodeLogs
+from raftstorm.checkers.node_logs import NodeLogs
+from raftstorm.checkers.runner import judge
 from raftstorm.checkers.stats import Statistics, latencies, quantiles
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
-from raftstorm.checkers.values import NoInventedValues
 from raftstorm.checkers.verdict import Result, Verdict, merge
+from raftstorm.checkers.written_values import NoInventedValues
 from tests.checkers.sequential.histories import Row, history
 
 WRITE: Row = (0, "w", "x", 1, "ok", 1)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, decode
-from raftstorm.checkers.judge import judge_one
+from raftstorm.checkers.runner import judge_one
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import generator as gen
 from raftstorm.harness.run.driver.interpreter import Interpreter

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.transactions import words
+from raftstorm.checkers.transactions import transaction_text as words
 from raftstorm.checkers.transactions.exact.decide import Violation
 from raftstorm.checkers.transactions.exact.precedence import INTERNAL, Edge
 from raftstorm.checkers.transactions.exact.problem import INITIAL, LEVELS, Isolation, Read

@@ -12,7 +12,7 @@ from raftstorm.checkers.transactions.exact.precedence import MAX_CLOSURE_NODES, 
 from raftstorm.checkers.transactions.exact.problem import LEVELS, Isolation, Level, Problem, StepLimit
 from raftstorm.checkers.transactions.exact.search import Search
 from raftstorm.checkers.transactions.exact.visibility import check_visibility
-from raftstorm.checkers.transactions.models import implies
+from raftstorm.checkers.transactions.isolation_levels import implies
 
 STEPS: Final = 3_000_000
 """The limit for each of inference, search and shrinking: a few seconds."""

@@ -25,7 +25,7 @@ from raftstorm.checkers.transactions.exact.precedence import (
     realtime_edges,
 )
 from raftstorm.checkers.transactions.exact.problem import INITIAL, Isolation, Level, Problem, StepLimit
-from raftstorm.checkers.transactions.models import REALTIME
+from raftstorm.checkers.transactions.isolation_levels import REALTIME
 
 
 def infer(problem: Problem, level: Level, graph: Precedence, limit: StepLimit) -> list[Edge] | None:

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from raftstorm.checkers.checker import Budget, OutOfTime
+from raftstorm.checkers.transactions.isolation_levels import PROCESS, REALTIME
 from raftstorm.checkers.transactions.lists import Lists
-from raftstorm.checkers.transactions.models import PROCESS, REALTIME
 from raftstorm.checkers.transactions.registers import Registers
 
 INITIAL: Final = -1

@@ -25,7 +25,7 @@ from typing import Final, TypeAlias
 
 from raftstorm.checkers.transactions.exact.precedence import append_edges, process_edges
 from raftstorm.checkers.transactions.exact.problem import INITIAL, Isolation, Level, Problem, StepLimit
-from raftstorm.checkers.transactions.models import PROCESS, REALTIME
+from raftstorm.checkers.transactions.isolation_levels import PROCESS, REALTIME
 
 UNSCHEDULED: Final = -1
 

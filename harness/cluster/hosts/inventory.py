@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import paramiko
 
-from raftstorm.checkers.wording import plainly
+from raftstorm.checkers.validation_messages import plainly
 from raftstorm.harness.cluster.hosts.keys import below, known_host_keys, pinned_host_key, private_key
 from raftstorm.harness.control.known_hosts import SSH_PORT
 from raftstorm.harness.errors import BadInput

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.history import HistoryError
-from raftstorm.checkers.wording import plainly
+from raftstorm.checkers.validation_messages import plainly
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, Moment, Way
 from raftstorm.harness.live.time_travel.simulator_connection import Wanted

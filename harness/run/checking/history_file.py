@@ -15,7 +15,7 @@ from raftstorm.checkers.formats import AUTO, UnknownFormat
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.library import BadOption, Model, UnknownModel
 from raftstorm.checkers.model_inference import infer_model
-from raftstorm.checkers.times import check_both_orders
+from raftstorm.checkers.timestamp_order import check_both_orders
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S, budgets

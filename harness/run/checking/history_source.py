@@ -7,7 +7,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from raftstorm.checkers.formats.text import MOST_BYTES
+from raftstorm.checkers.formats.file_decoding import MOST_BYTES
 from raftstorm.checkers.model_catalog import MAELSTROM_WORKLOADS, Model, UnknownModel, resolve_model
 from raftstorm.harness.errors import BadInput
 

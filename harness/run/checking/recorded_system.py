@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Checker, Recording
-from raftstorm.checkers.logs import NodeLogs
+from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput

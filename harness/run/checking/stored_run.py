@@ -15,12 +15,12 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.checker import Checker, Recording
-from raftstorm.checkers.faults import FaultCoverage
+from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
-from raftstorm.checkers.judge import judge
+from raftstorm.checkers.runner import judge
+from raftstorm.checkers.validation_messages import plainly
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
-from raftstorm.checkers.wording import plainly
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import Budgets, budgets

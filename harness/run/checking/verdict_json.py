@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.faults import coverage
+from raftstorm.checkers.fault_coverage import coverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.stats import counts, latencies
 from raftstorm.checkers.verdict import NOT_PROVEN, Result, Verdict, merge

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from raftstorm.checkers.wording import plainly
+from raftstorm.checkers.validation_messages import plainly
 from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput

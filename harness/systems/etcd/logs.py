@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.logs import NodeLogs
+from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.verdict import Result
 
 REMOVED: Final = '"data-dir used by this member must be removed"'

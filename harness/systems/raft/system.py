@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.logs import NodeLogs
+from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.node import Node

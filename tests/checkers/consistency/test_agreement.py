@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.grade import grade
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
-from raftstorm.checkers.consistency.record import Record, record_of
+from raftstorm.checkers.consistency.reads_from import Record, record_of
 from raftstorm.checkers.consistency.refute import all_keys, by_key, circle, wishes
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation

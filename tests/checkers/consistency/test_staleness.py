@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.consistency.record import INITIAL, Record, record_of
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record, record_of
 from raftstorm.checkers.consistency.staleness import BUCKETS_MS, Replaced, stale_reads, summary, told
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History, Operation

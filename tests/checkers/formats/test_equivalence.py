@@ -12,7 +12,7 @@ import pytest
 from raftstorm.checkers.formats import edn_lines, read
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
-from raftstorm.checkers.times import Interval, interleave
+from raftstorm.checkers.timestamp_order import Interval, interleave
 from tests.checkers.formats.writers import WRITERS, Call, edn_maps
 
 

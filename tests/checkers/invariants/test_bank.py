@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import Bank
-from raftstorm.checkers.invariants.subset import Change, Undecided, choose
+from raftstorm.checkers.invariants.subset_sum import Change, Undecided, choose
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import Call, Failed, call, check, did, fail, history, kinds, lost, ok, play
 from tests.dice import randoms

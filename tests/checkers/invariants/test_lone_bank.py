@@ -11,7 +11,7 @@ import pytest
 from raftstorm.checkers.checker import NotOfModel
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.lone_bank import LoneBank, accept_initial
+from raftstorm.checkers.invariants.bank_file import LoneBank, accept_initial
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import check, did, history, kinds, lost, play
 from tests.checkers.invariants.test_bank import INITIAL, Accounts, changed, moved, read, transfer

@@ -18,11 +18,11 @@ from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.linearizability import check_register, frontier, zones
 from raftstorm.checkers.linearizability.actions import APPEND, Action, Kind, Value, actions, needs, without_unseen
 from raftstorm.checkers.linearizability.clusters import Ambiguous
-from raftstorm.checkers.linearizability.columns import ActionColumns, action_columns
-from raftstorm.checkers.linearizability.ending import ending
+from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.linearizability.shrink import with_context
+from raftstorm.checkers.linearizability.shrink_suffix import ending
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation

@@ -13,7 +13,7 @@ import pytest
 from benchmarks.check_explaining import KINDS, corrupt_read
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability import check_register
-from raftstorm.checkers.linearizability.tries import Looks, Tries
+from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.refute import core_flaw
 

@@ -15,12 +15,12 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import frontier
 from raftstorm.checkers.linearizability.actions import READ, Action, Value, action, actions
-from raftstorm.checkers.linearizability.ending import from_situations
 from raftstorm.checkers.linearizability.explain import explain
-from raftstorm.checkers.linearizability.needed import NOBODY_CARES
+from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
 from raftstorm.checkers.linearizability.outcome import Contradiction, Linearizable
-from raftstorm.checkers.linearizability.situations import Known, known_before_the_end
-from raftstorm.checkers.linearizability.tries import Looks, Tries
+from raftstorm.checkers.linearizability.prefix_states import Known, known_before_the_end
+from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
+from raftstorm.checkers.linearizability.shrink_suffix import from_situations
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
 from tests.checkers.linearizability.refute import core_flaw, possible
 

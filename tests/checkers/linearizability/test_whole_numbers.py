@@ -16,9 +16,9 @@ from raftstorm.checkers.columns import NONE, NotWhole, Operations
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.linearizability.actions import actions
-from raftstorm.checkers.linearizability.columns import action_columns
+from raftstorm.checkers.linearizability.column_actions import action_columns
+from raftstorm.checkers.linearizability.integer_codes import WholeNumbers
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
-from raftstorm.checkers.linearizability.whole_numbers import WholeNumbers
 from raftstorm.checkers.lines import NULL, Lines, Names
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.test_agreement import as_actions

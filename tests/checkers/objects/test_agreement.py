@@ -14,7 +14,7 @@ from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
-from raftstorm.checkers.objects import check_object, cuts, greedy
+from raftstorm.checkers.objects import check_object, greedy, prefix_removal
 from raftstorm.checkers.objects.decide import FAST, THOROUGH
 from raftstorm.checkers.objects.outcome import Linearizable, Outcome, OutOfReach
 from raftstorm.checkers.objects.search import search
@@ -122,7 +122,7 @@ def test_truncated_counterexamples_are_valid_on_many_seeds(shape: Shape, monkeyp
 
 def cut_off(shape: Shape, seeds: int, monkeypatch: pytest.MonkeyPatch) -> int:
     """How many contradictions had their beginning cut off, which is tried for each."""
-    monkeypatch.setattr(cuts, "FEW", 0)
+    monkeypatch.setattr(prefix_removal, "FEW", 0)
     found = 0
     for seed in range(seeds):
         operations = Simulation(random.Random(seed), shape).run().operations

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.consistency.words import did
+from raftstorm.checkers.consistency.operation_text import did
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, StaleByIndex

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential import SequentialByValue
-from raftstorm.checkers.sequential.order import Order, UnwrittenValue
+from raftstorm.checkers.sequential.forced_order import Order, UnwrittenValue
 from raftstorm.checkers.sequential.steps import steps
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.sequential.histories import Row, brute_force, history, small_histories

@@ -15,8 +15,8 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.transactions import ListAppend, RwRegister, cycles, list_findings, lists, registers
 from raftstorm.checkers.transactions.graph import Edges, Graph, add_process_order, add_realtime_order
+from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
 from raftstorm.checkers.transactions.table import OK, tabulate
-from raftstorm.checkers.transactions.within import future_read, internal_of_lists
 from raftstorm.checkers.verdict import Result, Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, history, parse
 from tests.checkers.transactions.simulated import LEVELS, Shape, simulate

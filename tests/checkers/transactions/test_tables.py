@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.checkers.transactions.models import STRONGER, canonical_model, not_ruled_out, ruled_out
+from raftstorm.checkers.transactions.isolation_levels import STRONGER, canonical_model, not_ruled_out, ruled_out
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, parse
 

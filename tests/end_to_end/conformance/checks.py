@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from raftstorm.checkers.faults import coverage
+from raftstorm.checkers.fault_coverage import coverage
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, draw_schedule, feed, grudges, load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.membership import HandingOver

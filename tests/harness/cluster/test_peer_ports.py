@@ -14,7 +14,7 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.faults import FaultCoverage
+from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.cluster import DockerCluster

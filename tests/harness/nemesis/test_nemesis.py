@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.faults import coverage
+from raftstorm.checkers.fault_coverage import coverage
 from raftstorm.harness.errors import BadInput, CannotRun, HealFailed
 from raftstorm.harness.nemesis import (
     Begin,

@@ -1,6 +1,6 @@
 """Measures the start-up CPU time of commands, relative to an empty Python program.
 
-    python -m benchmarks.start
+    python -m benchmarks.startup
 
 Each figure is the minimum of several runs.
 """

@@ -10,15 +10,15 @@ from typing import Any, Final, Unpack
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.building import EVENT_NS, RETURNING
-from raftstorm.checkers.formats.clients import number_processes
-from raftstorm.checkers.formats.jepsen import ReadOptions, history_of
-from raftstorm.checkers.formats.maps import Line, shown
-from raftstorm.checkers.formats.objects import parse_objects
-from raftstorm.checkers.formats.text import reject_large
+from raftstorm.checkers.formats.file_decoding import reject_large
+from raftstorm.checkers.formats.history_builder import EVENT_NS, RETURNING
+from raftstorm.checkers.formats.json_objects import parse_objects
+from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.process_numbers import number_processes
+from raftstorm.checkers.formats.records import Line, shown
 from raftstorm.checkers.formats.timestamps import UNITS_NS, to_nanoseconds
 from raftstorm.checkers.history import History, HistoryError
-from raftstorm.checkers.times import Interval, interleave, renumbering_remark
+from raftstorm.checkers.timestamp_order import Interval, interleave, renumbering_remark
 
 Row = tuple[int, dict[str, Any]]
 """A line number and the cells by column name."""

@@ -1,6 +1,6 @@
 """Compares the throughput of five containerized nodes on fault-injecting disks with that on a plain volume.
 
-    python -m benchmarks.frail_disks [--seconds 4] [--clients 50] [--rounds 3]
+    python -m benchmarks.faulty_disks [--seconds 4] [--clients 50] [--rounds 3]
 
 The two alternate on the same containers, each time with a fresh cluster. Half of the operations are writes. It also
 measures the time to inject and verify a disk fault on all nodes; the target is one second.

@@ -1,6 +1,6 @@
 """Measures how often the reported root cause names the invariant that a deliberate bug violates.
 
-    python -m benchmarks.causes [BUG...] [--seed 1] [--runs 40] [--store FILE]
+    python -m benchmarks.root_causes [BUG...] [--seed 1] [--runs 40] [--store FILE]
 
 For each bug it simulates runs until one is invalid, alternating between the bug's own options and those of `bugs hunt`,
 and matches the cause's text. Bugs that violate the same invariant count as one; if a bug violates two, either is

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability import words as of_values
+from raftstorm.checkers.linearizability import operation_text as of_values
 
 A, B, C, D = "\0a", "\0b", "\0c", "\0d"
 """Placeholders for transactions in a text that does not know their names yet. No key or value contains such a

@@ -20,13 +20,13 @@ from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, needs
-from raftstorm.checkers.linearizability.earliest import beginning
 from raftstorm.checkers.linearizability.frontier import search_from
-from raftstorm.checkers.linearizability.needed import NOBODY_CARES
+from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
 from raftstorm.checkers.linearizability.outcome import Contradiction
+from raftstorm.checkers.linearizability.prefix_states import known_before_the_end
+from raftstorm.checkers.linearizability.shortest_prefix import beginning
 from raftstorm.checkers.linearizability.shrink import IsContradiction, Shrunk, shrink, weakened, with_context
-from raftstorm.checkers.linearizability.situations import known_before_the_end
-from raftstorm.checkers.linearizability.tries import Looks, Tries
+from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
 
 FIRST: Final = 2_000
 """The maximum number of actions examined when looking for a self-contained counterexample."""

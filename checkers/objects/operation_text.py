@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.words import at, ends, value
+from raftstorm.checkers.linearizability.operation_text import at, ends, value
 
 _DONE: Final = {
     "enqueue": "enqueued {}",

@@ -17,7 +17,7 @@ from typing import Final
 
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.containers import ADDS, found_empty
-from raftstorm.checkers.objects.lives import NEVER
+from raftstorm.checkers.objects.lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import OutOfReach
 
 ANY: Final = -1

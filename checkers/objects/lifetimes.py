@@ -22,7 +22,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from raftstorm.checkers.canonical import from_canonical
-from raftstorm.checkers.linearizability import words
+from raftstorm.checkers.linearizability import operation_text as words
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned, noticed
 from raftstorm.checkers.objects.outcome import Contradiction, OutOfReach

@@ -11,7 +11,7 @@ from typing import Any, Final
 from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.words import argument
+from raftstorm.checkers.linearizability.operation_text import argument
 from raftstorm.checkers.models import Model
 from raftstorm.checkers.models.model import beginning_with, read_actions
 from raftstorm.checkers.objects.decide import decide

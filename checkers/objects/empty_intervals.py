@@ -20,9 +20,9 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.counts import Counts
-from raftstorm.checkers.objects.lives import NEVER, Empty, Life, Lives
+from raftstorm.checkers.objects.lifetimes import NEVER, Empty, Life, Lives
 from raftstorm.checkers.objects.outcome import Contradiction, once
+from raftstorm.checkers.objects.segment_tree import Counts
 
 Due = tuple[int, Sequence[Action]]
 """An element's removal deadline, and the actions that impose it."""

@@ -19,11 +19,11 @@ from raftstorm.checkers.columns import FAIL, Column, Operations
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import column_zones, zones
 from raftstorm.checkers.linearizability.actions import Value, actions, needs
+from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.column_zones import Order, Suspects
-from raftstorm.checkers.linearizability.columns import ActionColumns, action_columns
-from raftstorm.checkers.linearizability.earliest import beginning, shortest
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.outcome import Contradiction
+from raftstorm.checkers.linearizability.shortest_prefix import beginning, shortest
 from raftstorm.checkers.linearizability.shrink import IsContradiction, shrink
 from raftstorm.checkers.verdict import Anomaly
 

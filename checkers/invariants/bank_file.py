@@ -2,7 +2,7 @@
 
 A transfer does not change the total. So every read has the same total, whatever the accounts had at first, and two
 reads with different totals contradict each other. If the initial balances of all accounts are known, a read must also
-be the result of some of the transfers (subset.py): of those that did not fail, and had been invoked before the read
+be the result of some of the transfers (subset_sum.py): of those that did not fail, and had been invoked before the read
 ended. That is the guarantee of snapshot isolation, which permits old states. The initial balances are given, or are
 those that were read before the first transfer was invoked. The search for one read is bounded, and a read for which it
 gives up proves nothing.
@@ -23,8 +23,8 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.bank import change_of
 from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns, listing
-from raftstorm.checkers.invariants.subset import Balances, Undecided, choose
-from raftstorm.checkers.linearizability.words import at, value
+from raftstorm.checkers.invariants.subset_sum import Balances, Undecided, choose
+from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 

@@ -15,7 +15,7 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.columns import FAIL, INFO, NONE, OK, Column, Mask, Names, NotWhole, Operations
 from raftstorm.checkers.history import PENDING, READS
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Value
-from raftstorm.checkers.linearizability.whole_numbers import WholeNumbers
+from raftstorm.checkers.linearizability.integer_codes import WholeNumbers
 from raftstorm.checkers.lines import ABSENT, ALONE
 
 WRITES: Final = ("write", "put")

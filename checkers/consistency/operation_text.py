@@ -6,7 +6,7 @@ from typing import Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.linearizability.words import value
+from raftstorm.checkers.linearizability.operation_text import value
 
 MOST_TOLD: Final = 8
 """The maximum number of operations or requirements in one sentence."""

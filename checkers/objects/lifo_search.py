@@ -1,7 +1,7 @@
 """Decides linearizability of stacks with repeated elements, in polynomial time for a fixed number of clients.
 
 This is Wing and Gong's search with summaries, as for pushdown systems (Reps, Horwitz and Sagiv, 1995). The possible
-moves depend only on the completed operations and the top element (lifo_places.py). So everything between a push and its
+moves depend only on the completed operations and the top element (lifo_moves.py). So everything between a push and its
 pop is explored once, as a `Layer`, and reused for every stack below it. Without this, a wrong choice deep in the stack
 would repeat all the work above it.
 
@@ -19,8 +19,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.lifo_places import NOTHING, Place, Places
-from raftstorm.checkers.objects.lives import NEVER
+from raftstorm.checkers.objects.lifetimes import NEVER
+from raftstorm.checkers.objects.lifo_moves import NOTHING, Place, Places
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
 
 NAME: Final = "depth-first search with stack summaries"

@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formats.edn import MOST_NESTED
-from raftstorm.checkers.formats.maps import shown
-from raftstorm.checkers.formats.text import MOST_EVENT_BYTES, decoded
+from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES, decoded
+from raftstorm.checkers.formats.records import shown
 from raftstorm.checkers.history import HistoryError
 
 _SEPARATOR: Final = re.compile(r"[\s,]*")

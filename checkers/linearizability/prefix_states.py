@@ -16,7 +16,7 @@ from typing import NamedTuple
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, needs, without_unseen
 from raftstorm.checkers.linearizability.frontier import WIDTH
-from raftstorm.checkers.linearizability.needed import NOBODY_CARES
+from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
 from raftstorm.checkers.linearizability.open_actions import events, slots
 from raftstorm.checkers.linearizability.sweep import NO_LIMIT, Configuration, Sweep
 

@@ -14,7 +14,8 @@ import msgspec
 
 from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.formats.maps import (
+from raftstorm.checkers.formats.edn_values import as_json, as_text, name_of
+from raftstorm.checkers.formats.records import (
     NATIVE_FIELDS,
     RESPONSE_FIELDS,
     SUCCESS_FIELDS,
@@ -24,9 +25,8 @@ from raftstorm.checkers.formats.maps import (
     unused_fields_remark,
 )
 from raftstorm.checkers.formats.timestamps import to_nanoseconds
-from raftstorm.checkers.formats.values import as_json, as_text, name_of
 from raftstorm.checkers.history import READS, History, HistoryError, reject_null_padding
-from raftstorm.checkers.times import note_backward_times
+from raftstorm.checkers.timestamp_order import note_backward_times
 
 EVENT_NS: Final = 1_000_000
 READ_MODES: Final = frozenset(("linearizable", "lease", "sequential", "stale"))

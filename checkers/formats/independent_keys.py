@@ -20,8 +20,8 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.formats.edn import KeyAndValue
-from raftstorm.checkers.formats.maps import Line, in_order, shown
 from raftstorm.checkers.formats.micro_operations import is_transaction
+from raftstorm.checkers.formats.records import Line, in_order, shown
 from raftstorm.checkers.history import HistoryError
 
 INVOKED_WITH_NOTHING: Final = frozenset(

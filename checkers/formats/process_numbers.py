@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.maps import Line, shown
+from raftstorm.checkers.formats.records import Line, shown
 from raftstorm.checkers.history import HistoryError
 
 MAX_PROCESS: Final = 2**62

@@ -26,7 +26,7 @@ import numpy.typing as npt
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.levels import Level
-from raftstorm.checkers.consistency.record import INITIAL, Record
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record
 from raftstorm.checkers.consistency.write_order import Wanted
 from raftstorm.checkers.history import PENDING, READS
 

@@ -17,8 +17,8 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.read_modes import PROMISED
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, SequentialByValue, StaleByIndex
-from raftstorm.checkers.values import NoInventedValues
 from raftstorm.checkers.verdict import Result
+from raftstorm.checkers.written_values import NoInventedValues
 
 LINEARIZABLE: Final = "linearizable"
 LEASE: Final = "lease"

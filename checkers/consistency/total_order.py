@@ -19,7 +19,7 @@ from itertools import pairwise
 from typing import Final
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.consistency.record import INITIAL, Record, is_write
+from raftstorm.checkers.consistency.reads_from import INITIAL, Record, is_write
 from raftstorm.checkers.consistency.write_order import Circle, Wanted
 from raftstorm.checkers.sequential.steps import Step
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypedDict, Unpack
 
-from raftstorm.checkers.formats.building import Builder
-from raftstorm.checkers.formats.clients import number_processes, with_processes
-from raftstorm.checkers.formats.independent import with_keys
-from raftstorm.checkers.formats.maps import Line, in_order
+from raftstorm.checkers.formats.history_builder import Builder
+from raftstorm.checkers.formats.independent_keys import with_keys
 from raftstorm.checkers.formats.micro_operations import with_transactions
+from raftstorm.checkers.formats.process_numbers import number_processes, with_processes
+from raftstorm.checkers.formats.records import Line, in_order
 from raftstorm.checkers.history import History
 from raftstorm.checkers.nil_reads import apply_nil_meaning
 

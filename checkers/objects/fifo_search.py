@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, TypeAlias
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned
-from raftstorm.checkers.objects.lives import NEVER
+from raftstorm.checkers.objects.lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
 
 NAME: Final = "pairing of additions and removals"
