@@ -69,13 +69,13 @@ async def _faults(able: Capabilities, names: Sequence[str]) -> None:
     assert able.power is not None
     for words, act in (
         ("full", able.disks.fail(names, DiskFailure.FULL)),
-        ("mended", able.disks.mend(names)),
+        ("mended", able.disks.repair(names)),
         ("power cut", able.power.cut(names)),
         ("restored", able.power.restore(names)),
     ):
         began = time.monotonic()
         evidence = await act
-        print(f"{words} on five nodes: {time.monotonic() - began:.2f} s {evidence.trouble or ''}")
+        print(f"{words} on five nodes: {time.monotonic() - began:.2f} s {evidence.reason or ''}")
 
 
 def _line(name: str, measured: Measured) -> str:

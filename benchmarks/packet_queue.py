@@ -21,7 +21,7 @@ from benchmarks.node_throughput import wait_for_leader
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
-from raftstorm.harness.on_nodes.hindrance import FREE
+from raftstorm.harness.on_nodes.impairment import FREE
 from raftstorm.harness.shell.queueing import Queueing
 from raftstorm.harness.systems.raft import SYSTEM
 

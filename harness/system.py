@@ -11,7 +11,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.harness.node import Node
-from raftstorm.harness.node.capabilities import Membership, Processes, Replacements, Stored
+from raftstorm.harness.node.capabilities import FileKind, Membership, Processes, Replacements
 from raftstorm.harness.world import World
 
 READY: Final = "ready"
@@ -229,7 +229,7 @@ class Traits:
     """How long a server may take to become ready on a busy machine, if the usual timeouts are too short."""
     program: Program | None = None
     """The server's executable, if it is a single file. `--server` can then replace it."""
-    files: Mapping[Stored, str] = field(default_factory=dict)
+    files: Mapping[FileKind, str] = field(default_factory=dict)
     """Glob patterns for log and snapshot files in the data directory, so that disk faults can target either."""
     sends_as_dialled: bool = False
     """True if nodes send peer messages only on connections that they opened themselves. A one-way partition can then

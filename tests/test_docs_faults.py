@@ -10,12 +10,12 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import FaultKind, View
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind
 from raftstorm.harness.nemesis.targets import WEIGHTS
 from tests.paths import manual_page
 
 KINDS = plugins.names("fault")
-VIEW = View(("n1", "n2", "n3"), "n1")
+VIEW = ClusterView(("n1", "n2", "n3"), "n1")
 STANDS_FOR = {"TARGET": tuple(WEIGHTS), "PLACE": ("everywhere", "node", "link", "groups")}
 
 

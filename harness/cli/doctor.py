@@ -37,9 +37,9 @@ from raftstorm.harness.cluster.docker.image.base import BOOTSTRAPPED, PREFERRED,
 from raftstorm.harness.cluster.docker.image.bootstrap import check_machine
 from raftstorm.harness.cluster.docker.limits import why_none
 from raftstorm.harness.cluster.docker.podman import name_and_version
-from raftstorm.harness.cluster.docker.published import tried
+from raftstorm.harness.cluster.docker.published_ports import tried
 from raftstorm.harness.cluster.faketime import faketime_library, faketime_path
-from raftstorm.harness.cluster.local import folders
+from raftstorm.harness.cluster.local import run_directories
 from raftstorm.harness.cluster.local.cluster import check_processes
 from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.errors import CannotRun, RaftstormError
@@ -173,7 +173,7 @@ def _processes() -> Row:
 
 
 def _local_leftovers() -> Row:
-    return _leftovers_row("local leftovers", [folder.name for folder in folders.abandoned()])
+    return _leftovers_row("local leftovers", [folder.name for folder in run_directories.abandoned()])
 
 
 def _results_folder(folder: Path) -> Row:

@@ -20,7 +20,7 @@ import docker.errors
 
 from raftstorm.harness.cluster.docker.engine import IMAGE_LABEL, KEEP_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
 from raftstorm.harness.cluster.docker.shared_mounts import unmount
-from raftstorm.harness.cluster.local import folders
+from raftstorm.harness.cluster.local import run_directories
 from raftstorm.harness.cluster.owner import alive
 from raftstorm.harness.errors import CannotRun
 
@@ -51,9 +51,11 @@ class Cleaned:
 
 def clean(*, force: bool = False, images: bool = False) -> Cleaned:
     """Remove all leftovers. `force` includes active clusters, and `images` outdated images. Raises CannotRun."""
-    cleaned = Cleaned(local=folders.remove_all(folders.abandoned() + (folders.in_use() if force else [])))
+    cleaned = Cleaned(
+        local=run_directories.remove_all(run_directories.abandoned() + (run_directories.in_use() if force else []))
+    )
     if not force:
-        cleaned.in_use = [folder.name for folder in folders.in_use()]
+        cleaned.in_use = [folder.name for folder in run_directories.in_use()]
     try:
         client = connect()
     except CannotRun as error:

@@ -15,7 +15,7 @@ from itertools import count
 from pathlib import Path
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.node import Finished
+from raftstorm.harness.node import CommandResult
 
 
 class LocalControl:
@@ -27,7 +27,7 @@ class LocalControl:
         self._environment = {**os.environ, **environment}
         self._names = count(1)
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         try:
             shell = await asyncio.create_subprocess_exec(
                 *self.through,
@@ -51,7 +51,7 @@ class LocalControl:
             await _kill(shell)
         if shell.returncode and self.through and stderr.startswith(f"{self.through[0]}:".encode()):
             raise self._error("the server of its disk has ended, and nothing can be started on the node any more")
-        return Finished(shell.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
+        return CommandResult(shell.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def read_file(self, path: str) -> bytes:
         try:

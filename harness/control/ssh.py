@@ -25,11 +25,11 @@ from typing import Final, TypeVar
 
 import paramiko
 
-from raftstorm.harness.control.dial import LOG, Endpoint, Refused, dial
-from raftstorm.harness.control.ending import ending, left
-from raftstorm.harness.control.receiving import receiving
+from raftstorm.harness.control.atomic_write import receiving
+from raftstorm.harness.control.deadline import ending, left
+from raftstorm.harness.control.ssh_login import LOG, Endpoint, Refused, dial
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.node import Finished
+from raftstorm.harness.node import CommandResult
 
 T = TypeVar("T")
 
@@ -70,9 +70,9 @@ class SshControl:
         """Retry until sshd responds, for a node that is still starting. Raises ControlError."""
         await self._in_thread(lambda: self._dial_until(time.monotonic() + timeout_s))
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         code, stdout, stderr = await self._execute(command, input, timeout_s)
-        return Finished(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
+        return CommandResult(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def read_file(self, path: str) -> bytes:
         code, stdout, stderr = await self._execute(f"cat {shlex.quote(path)}", b"", FILE_TIMEOUT_S)

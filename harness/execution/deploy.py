@@ -152,10 +152,12 @@ async def _hosts(deployment: Deployment) -> Cluster:
 
 
 async def _processes(deployment: Deployment) -> Cluster:
-    from raftstorm.harness.cluster.local import folders
+    from raftstorm.harness.cluster.local import run_directories
     from raftstorm.harness.cluster.local.cluster import LocalCluster
 
-    _report_removed(await asyncio.to_thread(lambda: folders.remove_all(folders.crashed())), deployment.display)
+    _report_removed(
+        await asyncio.to_thread(lambda: run_directories.remove_all(run_directories.crashed())), deployment.display
+    )
     experiment = deployment.plan.experiment
     return LocalCluster(
         deployment.name,

@@ -31,7 +31,7 @@ from raftstorm.harness.live.control_server import Door
 from raftstorm.harness.live.idle_timeout import until_deserted
 from raftstorm.harness.live.online_checker_process import watch
 from raftstorm.harness.nemesis.commands import kinds_for
-from raftstorm.harness.nemesis.some_variants import possible
+from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.node import Node
 from raftstorm.harness.run.checking.completeness import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
@@ -221,7 +221,7 @@ class Runner:
         )
         environment = Environment(world, self._system, cluster.nodes, capabilities)
         shapes = limited_variants(self._experiment.cluster, frail_disks=self._experiment.faulty_disks)
-        manual_faults = possible(kinds_for(capabilities), shapes)
+        manual_faults = restrict_variants(kinds_for(capabilities), shapes)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
         if self._coordinator.steering is not None:
             self._coordinator.steering.listen(self._control.tell)

@@ -21,7 +21,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.first_failure import reproduces
 from raftstorm.harness.exploring.replay_messages import Baseline, ForkResult, ReplayError, ReplayRequest
 from raftstorm.harness.nemesis.commands import Command
-from raftstorm.harness.nemesis.schedule import Timed, turned
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, turned
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.simulation.forking import fork
@@ -62,12 +62,12 @@ class _ForkableCoordinator(Coordinator):
     """A coordinator whose random fault schedule can be replaced during the run."""
 
     _began_ns: int
-    _timetable: list[Timed]
+    _timetable: list[ScheduledCommand]
     _issued: int = 0
     """The number of scheduled commands issued so far."""
     _forked: bool = False
 
-    def _schedule(self) -> Iterable[Timed]:
+    def _schedule(self) -> Iterable[ScheduledCommand]:
         self._began_ns = self._world.now()
         self._timetable = [*super()._schedule()]
         return self._timetable
@@ -88,8 +88,8 @@ class _ForkableCoordinator(Coordinator):
         self._forked = True
         self._world.spawn(self._feed(timetable[self._issued :]), name="schedule")
 
-    async def _feed(self, rest: Iterable[Timed]) -> None:
-        """Issue the commands with exactly the timing of `feed`. Many faults end simultaneously, and their order
+    async def _feed(self, rest: Iterable[ScheduledCommand]) -> None:
+        """Issue the commands with exactly the timing of `play_schedule`. Many faults end at once, and their order
         matters.
         """
         for timed in rest:

@@ -5,8 +5,19 @@ weighted_shuffle, commands, schedule (when), feed, log, fault_lifecycle (the lif
 """
 
 from raftstorm.harness.nemesis.commands import Begin, Command, End, HealAll, Stop, load_kinds
-from raftstorm.harness.nemesis.feed import feed
 from raftstorm.harness.nemesis.nemesis import Nemesis
-from raftstorm.harness.nemesis.schedule import Timed, draw_schedule
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule
+from raftstorm.harness.nemesis.schedule_player import play_schedule
 
-__all__ = ["Begin", "Command", "End", "HealAll", "Nemesis", "Stop", "Timed", "draw_schedule", "feed", "load_kinds"]
+__all__ = [
+    "Begin",
+    "Command",
+    "End",
+    "HealAll",
+    "Nemesis",
+    "ScheduledCommand",
+    "Stop",
+    "generate_schedule",
+    "load_kinds",
+    "play_schedule",
+]

@@ -21,8 +21,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import all_free, check_names, positive_seconds, seconds, some_nodes
-from raftstorm.harness.nemesis.fault import Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_set, positive_seconds, require_free, seconds
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import aimed, choose
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
@@ -44,10 +44,10 @@ class Jump:
         return {"offset_s": self.seconds}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, self.seconds))
+        return await require(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, self.seconds))
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, 0.0))
+        return await require(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, 0.0))
 
 
 @dataclass(frozen=True)
@@ -65,7 +65,7 @@ class Strobe(Jump):
             await world.sleep(self.period_s)
             away = not away
             offset_s = self.seconds if away else 0.0
-            await offered(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, offset_s), prove=False)
+            await require(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, offset_s), prove=False)
 
 
 @dataclass(frozen=True)
@@ -82,7 +82,7 @@ class Drift(Jump):
         while not stop.done():
             await world.sleep(self.period_s)
             offset_s += self.seconds
-            await offered(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, offset_s), prove=False)
+            await require(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, offset_s), prove=False)
 
 
 def magnitude(rng: Random) -> float:
@@ -129,17 +129,17 @@ class ClockFault:
             for name, variant in aimed(shape=shape, times=times).items()
         }
 
-    def plan(self, variant: str, view: View, rng: Random) -> Jump:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Jump:
         shape, _, target = variant.rpartition("-")
         return _SHAPES[shape][1](choose(target, view, rng), rng)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Jump:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Jump:
         """`nodes`, and what decides the shape: `offset_s` (a jump), `offset_s` and `period_s` (a strobe), or `step_s`
         and optionally `period_s` (a drift)."""
         check_names(details, ["nodes", "offset_s", "period_s", "step_s"], "a clock fault")
         if ("offset_s" in details) == ("step_s" in details):
             raise BadInput("a clock fault takes 'offset_s' (a jump, or with 'period_s' a strobe) or 'step_s' (a drift)")
-        nodes = all_free(some_nodes(details, "nodes", view), view)
+        nodes = require_free(node_set(details, "nodes", view), view)
         period_s = positive_seconds(details, "period_s") if "period_s" in details else None
         if "step_s" in details:
             return Drift(nodes, seconds(details, "step_s"), DRIFT_PERIOD_S if period_s is None else period_s)

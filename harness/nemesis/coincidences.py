@@ -32,7 +32,7 @@ from random import Random
 from typing import Final
 
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.slots import Slot, Window
+from raftstorm.harness.nemesis.time_slots import Slot, Window
 
 
 @dataclass(frozen=True)

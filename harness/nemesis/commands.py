@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.node.capabilities import Capabilities
 
 
@@ -95,7 +95,7 @@ def check_command(command: Command, kinds: Mapping[str, FaultKind], nodes: Seque
         raise plugins.unknown("fault", command.kind, list(kinds))
     if command.exact is not None:
         with suppress(NoTarget):  # there has to be a leader first
-            kinds[command.kind].exact(command.exact, View(tuple(nodes)))
+            kinds[command.kind].exact(command.exact, ClusterView(tuple(nodes)))
         return
     variants = kinds[command.kind].variants
     if command.variant is not None and command.variant not in variants:

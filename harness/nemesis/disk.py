@@ -15,14 +15,14 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import all_free, check_names, positive_seconds, some_nodes
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_set, positive_seconds, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.targets import FEWER_THAN_HALF, WEIGHTS, aimed, choose, spares_quorum
-from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Stored
+from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind
 
 SLOW: Final = "slow"
 FAILURES: Final = tuple(DiskFailure)
-HARMS: Final = tuple(Harm)
+HARMS: Final = tuple(Corruption)
 SHAPES: Final = (SLOW, *FAILURES, *HARMS)
 
 
@@ -31,7 +31,7 @@ class FaultyDisks:
     targets: tuple[str, ...]
     shape: str
     sync_s: float = 0.0
-    stored: Stored | None = None
+    stored: FileKind | None = None
     """Which kind of file to damage; None: each disk draws one of its files."""
 
     def describe(self) -> Mapping[str, Any]:
@@ -39,15 +39,15 @@ class FaultyDisks:
         return {"shape": self.shape, **slow, **({} if self.stored is None else {"file": self.stored})}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        disks = offered(capabilities.disks)
+        disks = require(capabilities.disks)
         if self.shape == SLOW:
             return await disks.slow(self.targets, self.sync_s)
         if self.shape in HARMS:
-            return await disks.harm(self.targets, Harm(self.shape), self.stored)
+            return await disks.corrupt(self.targets, Corruption(self.shape), self.stored)
         return await disks.fail(self.targets, DiskFailure(self.shape))
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.disks).mend(self.targets)
+        return await require(capabilities.disks).repair(self.targets)
 
 
 _TIMES: Final = {
@@ -56,8 +56,8 @@ _TIMES: Final = {
     DiskFailure.WRITES: 1,
     DiskFailure.SYNCS: 2,
     DiskFailure.READS: 1,
-    Harm.BIT_FLIP: 1,
-    Harm.TRUNCATION: 1,
+    Corruption.BIT_FLIP: 1,
+    Corruption.TRUNCATION: 1,
 }
 
 
@@ -77,7 +77,7 @@ class DiskFault:
             ).items()
         }
 
-    def plan(self, variant: str, view: View, rng: Random) -> FaultyDisks:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> FaultyDisks:
         shape, _, target = variant.rpartition("-")
         sync_s = round(rng.uniform(0.02, 0.8), 3)
         targets = choose(target, view, rng)
@@ -85,7 +85,7 @@ class DiskFault:
             raise NoTarget("too few sound copies would be left")
         return FaultyDisks(targets, shape, sync_s if shape == SLOW else 0.0)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> FaultyDisks:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> FaultyDisks:
         """`nodes`, and `shape`: slow (with `sync_s`, the seconds that a sync takes), or one of `FAILURES` and `HARMS`
         (for fewer than half of all nodes, and optionally with `file`: log or snapshot)."""
         check_names(details, ["nodes", "shape", "sync_s", "file"], "a disk fault")
@@ -95,11 +95,11 @@ class DiskFault:
             raise BadInput(f"'shape' takes {', '.join(SHAPES)}, {given}")
         if (shape == SLOW) != ("sync_s" in details):
             raise BadInput("'sync_s' is for the shape slow, which needs it, and for no other")
-        nodes = some_nodes(details, "nodes", view)
+        nodes = node_set(details, "nodes", view)
         if shape in HARMS and not spares_quorum(nodes, view):
             raise BadInput(f"{shape} can hit only fewer than half of all nodes: the other copies have to be sound")
         return FaultyDisks(
-            all_free(nodes, view),
+            require_free(nodes, view),
             shape,
             positive_seconds(details, "sync_s") if shape == SLOW else 0.0,
             _stored(details, shape),
@@ -110,15 +110,15 @@ class DiskFault:
         return {"nodes": list(value["targets"]), **shape}
 
 
-def _stored(details: Mapping[str, Any], shape: str) -> Stored | None:
+def _stored(details: Mapping[str, Any], shape: str) -> FileKind | None:
     """The detail `file`. Raises BadInput."""
     if "file" not in details:
         return None
     if shape not in HARMS:
         raise BadInput(f"'file' is only for the shapes {' and '.join(HARMS)}")
-    if details["file"] not in tuple(Stored):
-        raise BadInput(f"'file' takes {' or '.join(Stored)}, not {details['file']!r}")
-    return Stored(details["file"])
+    if details["file"] not in tuple(FileKind):
+        raise BadInput(f"'file' takes {' or '.join(FileKind)}, not {details['file']!r}")
+    return FileKind(details["file"])
 
 
 FAULT: Final = DiskFault()

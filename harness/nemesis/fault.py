@@ -1,14 +1,12 @@
-"""What a fault is: a kind with variants, a plan, and an injection that can be undone.
+"""The interfaces of a fault: a kind with variants, and an injection that can be undone.
 
-A kind (`partition`, `kill`, ...) is found by the entry point group `raftstorm.faults`; an object that satisfies
-`FaultKind`. It is pure: `plan` looks at a `View` of the cluster, draws from the random stream that it is given, and
-returns an `Injection`, which says what it will hit before anything is hit. `exact` makes an injection from the details
-in a schedule, and `details_of` returns these details for an injection, so that a run can be replayed. Only an injection
-touches nodes, and only through the capabilities of the cluster, so that the same faults work on containers, on machines
-over SSH and in a simulation.
+A `FaultKind` (`partition`, `kill`, ...) is registered in the entry point group `raftstorm.faults`. It does no I/O:
+`plan` takes a `ClusterView` and an RNG and returns an `Injection`, which knows its targets before it touches them.
+`exact` builds an injection from the details in a schedule, and `details_of` is its inverse, so that a run can be
+replayed. Injections reach nodes only through the cluster's capabilities, so the same faults work on every backend.
 
-An injection is used once: `begin`, then perhaps `sustain` in the background, then `end` until the evidence says that it
-is lifted. `end` may be called after a `begin` that failed half way, and more than once.
+An injection is used once: `begin`, optionally `sustain` in the background, then `end` until the evidence shows that it
+is healed. `end` may be called more than once, and after a `begin` that failed halfway.
 """
 
 from __future__ import annotations
@@ -27,7 +25,7 @@ class NoTarget(Exception):
 
 
 @dataclass(frozen=True)
-class View:
+class ClusterView:
     """What is known of the cluster when a fault is planned."""
 
     nodes: tuple[str, ...]
@@ -71,7 +69,7 @@ def hits_one(variant: str) -> bool:
 Capability = TypeVar("Capability")
 
 
-def offered(capability: Capability | None) -> Capability:
+def require(capability: Capability | None) -> Capability:
     """A field of `Capabilities` that a kind `needs`."""
     assert capability is not None, "kinds are checked against the capabilities before a run"
     return capability
@@ -124,12 +122,12 @@ class FaultKind(Protocol):
     @property
     def variants(self) -> Mapping[str, Variant]: ...
 
-    def plan(self, variant: str, view: View, rng: Random) -> Injection:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
         """Raises NoTarget."""
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Injection:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Injection:
         """The injection with exactly these details, which depend on the kind: TOML values, as people write them
-        (harness.nemesis.exact reads the usual ones). Raises BadInput, with a sentence without its full stop that says
+        (harness.nemesis.details reads the usual ones). Raises BadInput, with a sentence without its full stop that says
         which detail is wrong, and NoTarget while a node that it needs is busy."""
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -20,10 +20,10 @@ from typing import Any, Final
 
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.harness.nemesis.exact import EXACT
-from raftstorm.harness.nemesis.fault import FaultKind, Injection, NoTarget, View
-from raftstorm.harness.nemesis.log import Entry, EventSink
-from raftstorm.harness.nemesis.weighted_shuffle import Deck
+from raftstorm.harness.nemesis.details import EXACT
+from raftstorm.harness.nemesis.event_log import Entry, EventSink
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, Injection, NoTarget
+from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Cancelled, Task, World
 from raftstorm.harness.world.gather import given_up
@@ -55,7 +55,7 @@ class FaultContext:
     world: World
     capabilities: Capabilities
     sink: EventSink
-    look: Callable[[], View]
+    look: Callable[[], ClusterView]
     effective: set[str] = field(default_factory=set)
     """Kinds that have taken effect."""
 
@@ -134,7 +134,7 @@ class FaultLifecycle:
     async def _draw(self) -> None:
         """Draws until one takes effect, or until time or attempts run out."""
         rng = self._context.world.random(f"nemesis-{self._command.fault}")
-        deck = Deck(self._kind.variants, rng)
+        deck = WeightedShuffle(self._kind.variants, rng)
         self._variant = EXACT if self._command.exact is not None else self._command.variant or deck.deal()
         for look in count(1):
             if await self._take_hold(rng) or self._command.once or self._draws == DRAWS:
@@ -162,7 +162,7 @@ class FaultLifecycle:
         self._missed = False
         return await self._begin(injection, self._next_entry(injection))
 
-    def _plan(self, view: View, rng: Random) -> Injection:
+    def _plan(self, view: ClusterView, rng: Random) -> Injection:
         """Raises NoTarget."""
         if self._command.exact is not None:
             return self._kind.exact(self._command.exact, view)
@@ -197,7 +197,7 @@ class FaultLifecycle:
             entry.ok(evidence.details)
             return True
         undone = await self._undo(injection)
-        entry.fail(f"no-effect: {evidence.trouble}", {"begin": evidence.details, "undo": undone.details})
+        entry.fail(f"no-effect: {evidence.reason}", {"begin": evidence.details, "undo": undone.details})
         return not undone.effective
 
     async def _undo(self, injection: Injection) -> Evidence:
@@ -205,7 +205,7 @@ class FaultLifecycle:
         if evidence.effective:
             self._injection = None
         else:
-            self.stuck = evidence.trouble
+            self.stuck = evidence.reason
         return evidence
 
     def _sustain(self, injection: Injection) -> Task[None] | None:
@@ -232,7 +232,7 @@ class FaultLifecycle:
             self._injection, self.stuck = None, None
             entry.ok(evidence.details)
             return
-        self.stuck = evidence.trouble or "it is still in force"
+        self.stuck = evidence.reason or "it is still in force"
         (entry.info if evidence.details.get("control") else entry.fail)(f"not-lifted: {self.stuck}", evidence.details)
 
     async def _end_repeatedly(self, injection: Injection) -> Evidence:
@@ -248,7 +248,7 @@ class FaultLifecycle:
         try:
             return await injection.end(self.fault, self._context.capabilities)
         except ControlError as error:
-            return Evidence(effective=False, details={"control": str(error)}, trouble=str(error))
+            return Evidence(effective=False, details={"control": str(error)}, reason=str(error))
 
     def _entry(self, action: str, injection: Injection | None) -> Entry:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._variant}

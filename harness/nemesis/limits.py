@@ -16,8 +16,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import all_free, check_names, fraction, some_nodes
-from raftstorm.harness.nemesis.fault import Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, fraction, node_set, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import aimed, choose
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
@@ -35,10 +35,10 @@ class Starving:
         return {"share": self.share}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.limits).limit_cpu(self.targets, self.share)
+        return await require(capabilities.limits).limit_cpu(self.targets, self.share)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.limits).unlimit_cpu(self.targets)
+        return await require(capabilities.limits).unlimit_cpu(self.targets)
 
 
 @dataclass(frozen=True)
@@ -49,10 +49,10 @@ class Exhausting:
         return {}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.limits).limit_memory(self.targets)
+        return await require(capabilities.limits).limit_memory(self.targets)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.limits).unlimit_memory(self.targets)
+        return await require(capabilities.limits).unlimit_memory(self.targets)
 
 
 @dataclass(frozen=True)
@@ -65,18 +65,18 @@ class CpuFault:
     def variants(self) -> Mapping[str, Variant]:
         return aimed()
 
-    def plan(self, variant: str, view: View, rng: Random) -> Starving:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Starving:
         """Shares are spread evenly on a logarithmic scale."""
         share = round(exp(rng.uniform(log(SHARE[0]), log(SHARE[1]))), 3)
         return Starving(choose(variant, view, rng), share)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Starving:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Starving:
         """`nodes`: the starved nodes; `share`: how much of one processor each of them gets."""
         check_names(details, ["nodes", "share"], "a cpu fault")
-        nodes = some_nodes(details, "nodes", view)
+        nodes = node_set(details, "nodes", view)
         if (share := fraction(details, "share")) < LEAST_SHARE:
             raise BadInput(f"'share' takes {LEAST_SHARE:g} to 1 of a processor, not {share:g}")
-        return Starving(all_free(nodes, view), share)
+        return Starving(require_free(nodes, view), share)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"]), "share": value["share"]}
@@ -92,13 +92,13 @@ class MemoryFault:
     def variants(self) -> Mapping[str, Variant]:
         return aimed(stops=True)
 
-    def plan(self, variant: str, view: View, rng: Random) -> Exhausting:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Exhausting:
         return Exhausting(choose(variant, view, rng))
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Exhausting:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Exhausting:
         """`nodes`: the nodes whose memory is used up."""
         check_names(details, ["nodes"], "a memory fault")
-        return Exhausting(all_free(some_nodes(details, "nodes", view), view))
+        return Exhausting(require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"])}

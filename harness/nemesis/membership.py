@@ -14,8 +14,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, WEIGHTS, aimed, choose, known_leader
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
@@ -33,10 +33,10 @@ class Leaving:
         return {}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.membership).remove(fault, self.targets)
+        return await require(capabilities.membership).remove(fault, self.targets)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.membership).restore(fault)
+        return await require(capabilities.membership).restore(fault)
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class HandingOver:
         return {"to": self.to}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.membership).transfer(self.to)
+        return await require(capabilities.membership).transfer(self.to)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
         return Evidence(effective=True)
@@ -74,7 +74,7 @@ class MembershipFault:
         leaving = {target: weight for target, weight in WEIGHTS.items() if target != ALL}
         return aimed({**leaving, HAND_OVER: 4})
 
-    def plan(self, variant: str, view: View, rng: Random) -> Leaving | HandingOver:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Leaving | HandingOver:
         if len(view.nodes) < 2:
             raise NoTarget("there is no other node")
         if variant == HAND_OVER:
@@ -84,15 +84,15 @@ class MembershipFault:
             raise NoTarget("at least one node has to stay")
         return _leaving(leaving, view)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Leaving | HandingOver:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Leaving | HandingOver:
         """`nodes` that leave, or `to`, the next leader."""
         check_names(details, ["nodes", "to"], "a membership fault")
         if len(details) != 1:
             raise BadInput("a membership fault takes either 'nodes', which leave, or 'to', the next leader")
         if "to" in details:
-            (to,) = some_nodes({"to": [details["to"]]}, "to", view)
+            (to,) = node_set({"to": [details["to"]]}, "to", view)
             return HandingOver(to)
-        nodes = some_nodes(details, "nodes", view)
+        nodes = node_set(details, "nodes", view)
         if len(nodes) == len(view.nodes):
             raise BadInput("at least one node has to stay: 'nodes' names all of them")
         return _leaving(nodes, view)
@@ -101,7 +101,7 @@ class MembershipFault:
         return {"to": value["to"]} if "to" in value else {"nodes": list(value["targets"])}
 
 
-def _successor(view: View, rng: Random) -> str:
+def _successor(view: ClusterView, rng: Random) -> str:
     leader = known_leader(view)
     away = [name for name in view.nodes if name in view.busy and name != leader]
     if away and rng.random() < IN_VAIN:
@@ -109,9 +109,9 @@ def _successor(view: View, rng: Random) -> str:
     return rng.choice([name for name in view.nodes if name != leader])
 
 
-def _leaving(nodes: tuple[str, ...], view: View) -> Leaving:
+def _leaving(nodes: tuple[str, ...], view: ClusterView) -> Leaving:
     """Raises NoTarget if the nodes have to be free, and are not."""
-    return Leaving(all_free(nodes, view), held=nodes) if view.leavers_end else Leaving(nodes)
+    return Leaving(require_free(nodes, view), held=nodes) if view.leavers_end else Leaving(nodes)
 
 
 FAULT: Final = MembershipFault()

@@ -26,9 +26,9 @@ from raftstorm.harness.nemesis.commands import (
     check_command,
     check_kinds,
 )
-from raftstorm.harness.nemesis.fault import FaultKind, View
+from raftstorm.harness.nemesis.event_log import Entry, EventSink
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
-from raftstorm.harness.nemesis.log import Entry, EventSink
 from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.system import READY, Status
@@ -73,7 +73,7 @@ class Nemesis:
         self._lifecycles: dict[str, FaultLifecycle] = {}
         self._tasks: dict[str, Task[None]] = {}
 
-    def look(self) -> View:
+    def look(self) -> ClusterView:
         """The cluster as faults see it when they are planned. A leader that is down or paused does not count."""
         statuses = self._statuses()
         busy = frozenset(name for lifecycle in self._lifecycles.values() for name in lifecycle.held)
@@ -82,7 +82,9 @@ class Nemesis:
         leavers_end = membership is not None and membership.leavers_end
         if leader not in (None, self._leader):
             self._deposed, self._leader = self._leader, leader
-        view = View(tuple(statuses), None if leader in busy else leader, busy, leavers_end, deposed=self._deposed)
+        view = ClusterView(
+            tuple(statuses), None if leader in busy else leader, busy, leavers_end, deposed=self._deposed
+        )
         return replace(view, spared=self._quorum_recovery.needed(view, self._world.now()))
 
     def _random_ready_node(self, statuses: Mapping[str, Status | None], busy: frozenset[str]) -> str | None:
@@ -186,7 +188,7 @@ class Nemesis:
             evidence = await verify()
         except ControlError as error:
             return str(error)
-        return None if evidence.effective else evidence.trouble or f"the {name} are not healed"
+        return None if evidence.effective else evidence.reason or f"the {name} are not healed"
 
     def _verifiers(self) -> dict[str, Callable[[], Awaitable[Evidence]]]:
         places = vars(self._capabilities).items()

@@ -15,11 +15,11 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput, ControlError
-from raftstorm.harness.nemesis.exact import bytes_per_s, check_names, fraction, links, positive_seconds
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
-from raftstorm.harness.nemesis.grudges import both_ways, one_way
+from raftstorm.harness.nemesis.details import bytes_per_s, check_names, fraction, links, positive_seconds
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
+from raftstorm.harness.nemesis.link_sets import both_ways, one_way
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
-from raftstorm.harness.on_nodes.hindrance import NAMES, Hindrance
+from raftstorm.harness.on_nodes.impairment import NAMES, Impairment
 from raftstorm.harness.world import Future, World
 
 LOSSY: Final = "lossy"
@@ -41,48 +41,48 @@ GROUPS: Final = "groups"
 @dataclass(frozen=True)
 class Disturbance:
     links: frozenset[Link]
-    hindrance: Hindrance
+    hindrance: Impairment
 
     @property
     def targets(self) -> tuple[str, ...]:
         return tuple(sorted({name for link in self.links for name in link}))
 
     def describe(self) -> Mapping[str, Any]:
-        links = [link.words for link in sorted(self.links)]
+        links = [link.label for link in sorted(self.links)]
         return {"links": links, **self.hindrance.as_dict()}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.packets).disturb(fault, self.links, self.hindrance)
+        return await require(capabilities.packets).impair(fault, self.links, self.hindrance)
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
         """The agent that hinders packets may have ended by itself: then links were free for a while, and nobody knows
         since when."""
         await stop
-        held = await offered(capabilities.packets).holds(fault)
+        held = await require(capabilities.packets).verify_active(fault)
         if not held.effective:
-            raise ControlError(held.trouble or "the fault was not in force to its end")
+            raise ControlError(held.reason or "the fault was not in force to its end")
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.packets).calm(fault)
+        return await require(capabilities.packets).heal(fault)
 
 
-def _hindrance(shape: str, rng: Random) -> Hindrance:
+def _hindrance(shape: str, rng: Random) -> Impairment:
     if shape == LOSSY:
-        return Hindrance(loss=round(rng.uniform(0.02, 0.5), 3))
+        return Impairment(loss=round(rng.uniform(0.02, 0.5), 3))
     if shape == DUPLICATING:
-        return Hindrance(duplicate=round(rng.uniform(0.05, 0.5), 3), slow=0.2, slow_s=round(rng.uniform(0.01, 1.0), 3))
+        return Impairment(duplicate=round(rng.uniform(0.05, 0.5), 3), slow=0.2, slow_s=round(rng.uniform(0.01, 1.0), 3))
     if shape == REORDERING:
-        return Hindrance(slow=round(rng.uniform(0.05, 0.4), 3), slow_s=round(rng.uniform(0.005, 1.5), 3))
+        return Impairment(slow=round(rng.uniform(0.05, 0.4), 3), slow_s=round(rng.uniform(0.005, 1.5), 3))
     if shape == SLOW:
-        return Hindrance(delay_s=round(rng.uniform(0.01, 0.4), 3))
+        return Impairment(delay_s=round(rng.uniform(0.01, 0.4), 3))
     if shape == UNSTEADY:
         delay_s = round(rng.uniform(0.01, 0.2), 3)
-        return Hindrance(delay_s=delay_s, jitter_s=round(delay_s * rng.uniform(0.3, 1.0), 3))
+        return Impairment(delay_s=delay_s, jitter_s=round(delay_s * rng.uniform(0.3, 1.0), 3))
     if shape == CORRUPTING:
-        return Hindrance(corrupt=round(rng.uniform(0.02, 0.3), 3))
+        return Impairment(corrupt=round(rng.uniform(0.02, 0.3), 3))
     if shape == NARROW:
-        return Hindrance(bytes_per_s=float(round(exp(rng.uniform(log(NARROW_BYTES_S[0]), log(NARROW_BYTES_S[1]))))))
-    return Hindrance(clogged=True)
+        return Impairment(bytes_per_s=float(round(exp(rng.uniform(log(NARROW_BYTES_S[0]), log(NARROW_BYTES_S[1]))))))
+    return Impairment(clogged=True)
 
 
 _WEIGHTS: Final = {LOSSY: 2, DUPLICATING: 2, REORDERING: 2, SLOW: 3, CLOGGED: 2}
@@ -110,13 +110,13 @@ class PacketFault:
             for place, place_weight in _PLACES.items()
         }
 
-    def plan(self, variant: str, view: View, rng: Random) -> Disturbance:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Disturbance:
         shape, _, place = variant.partition("-")
         if len(view.nodes) < 2:
             raise NoTarget("there are no links between fewer than two nodes")
         return Disturbance(links_at(place, view, rng), _hindrance(shape, rng))
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Disturbance:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Disturbance:
         """`links`, each a sender and a receiver, and what happens to messages on them: `loss`, `duplicate`, `slow`,
         `corrupt` (probabilities), `slow_s` (how much longer slow ones take, at most), `delay_s` (for all of them),
         `jitter_s` (how much longer or shorter), `bytes_per_s` (the bandwidth), `clogged`."""
@@ -127,8 +127,8 @@ class PacketFault:
         chances = {name: fraction(details, name) for name in ("loss", "duplicate", "slow", "corrupt")}
         waits = {name: positive_seconds(details, name) for name in ("slow_s", "delay_s", "jitter_s") if name in details}
         width = {"bytes_per_s": bytes_per_s(details)} if "bytes_per_s" in details else {}
-        hindrance = Hindrance(**chances, **waits, **width, clogged=clogged)
-        if hindrance == Hindrance():
+        hindrance = Impairment(**chances, **waits, **width, clogged=clogged)
+        if hindrance == Impairment():
             raise BadInput(
                 "a packets fault takes 'loss', 'duplicate', 'corrupt', 'slow', 'delay_s', 'bytes_per_s' or 'clogged'"
             )
@@ -139,7 +139,7 @@ class PacketFault:
         return {"links": [link.split("->") for link in value["links"]], **shape}
 
 
-def links_at(place: str, view: View, rng: Random) -> frozenset[Link]:
+def links_at(place: str, view: ClusterView, rng: Random) -> frozenset[Link]:
     """Those of all nodes, those of one node, a single link, or those between two groups, as drawn."""
     if place == EVERYWHERE:
         return one_way(view.nodes, view.nodes)
@@ -153,7 +153,7 @@ def links_at(place: str, view: View, rng: Random) -> frozenset[Link]:
     return frozenset({Link(node, other) if rng.random() < 0.5 else Link(other, node)})
 
 
-def _between_groups(view: View, rng: Random) -> frozenset[Link]:
+def _between_groups(view: ClusterView, rng: Random) -> frozenset[Link]:
     """What some nodes send to some others, and in half of the draws also what these send back. With more than two
     nodes, at least one group has several."""
     count = len(view.nodes)

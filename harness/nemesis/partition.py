@@ -13,10 +13,10 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import grudges
-from raftstorm.harness.nemesis.exact import check_names, node_list
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
-from raftstorm.harness.nemesis.grudges import Links
+from raftstorm.harness.nemesis import link_sets
+from raftstorm.harness.nemesis.details import check_names, node_list
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
+from raftstorm.harness.nemesis.link_sets import Links
 from raftstorm.harness.nemesis.targets import in_order, known_leader, majority, pick
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 
@@ -33,69 +33,69 @@ class Cut:
         return tuple(sorted({name for link in self.links for name in link}))
 
     def describe(self) -> Mapping[str, Any]:
-        return {"groups": self.groups, "cut": [link.words for link in sorted(self.links)]}
+        return {"groups": self.groups, "cut": [link.label for link in sorted(self.links)]}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.network).cut(fault, self.links)
+        return await require(capabilities.network).cut(fault, self.links)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.network).heal(fault)
+        return await require(capabilities.network).heal(fault)
 
 
-def _split(view: View, group: list[str] | tuple[str, ...]) -> Cut:
+def _split(view: ClusterView, group: list[str] | tuple[str, ...]) -> Cut:
     """`group` against the rest."""
     left = in_order(group, view)
     right = tuple(name for name in view.nodes if name not in left)
-    return Cut(grudges.components(left, right), (left, right))
+    return Cut(link_sets.components(left, right), (left, right))
 
 
-def halves(view: View, rng: Random) -> Cut:
+def halves(view: ClusterView, rng: Random) -> Cut:
     """As even as possible: with an even number of nodes neither side has a majority."""
     return _split(view, pick(view.nodes, len(view.nodes) // 2, view.leader, rng))
 
 
-def majority_minority(view: View, rng: Random) -> Cut:
+def majority_minority(view: ClusterView, rng: Random) -> Cut:
     """A majority against a minority of any size; the leader is equally often on either side."""
     most = max(1, len(view.nodes) - majority(len(view.nodes)))
     return _split(view, pick(view.nodes, rng.randint(1, most), view.leader, rng))
 
 
-def isolate_leader(view: View, rng: Random) -> Cut:
+def isolate_leader(view: ClusterView, rng: Random) -> Cut:
     return _split(view, [known_leader(view)])
 
 
-def isolate_one(view: View, rng: Random) -> Cut:
+def isolate_one(view: ClusterView, rng: Random) -> Cut:
     return _split(view, [rng.choice(view.nodes)])
 
 
-def bridge(view: View, rng: Random) -> Cut:
+def bridge(view: ClusterView, rng: Random) -> Cut:
     """Two sides, connected only by one node in the middle."""
     if len(view.nodes) < 3:
         raise NoTarget("a bridge takes three nodes")
     middle, *others = rng.sample(view.nodes, len(view.nodes))
     side = len(others) // 2
     left, right = in_order(others[:side], view), in_order(others[side:], view)
-    return Cut(grudges.bridge(left, middle, right), (left, (middle,), right))
+    return Cut(link_sets.bridge(left, middle, right), (left, (middle,), right))
 
 
-def majorities_ring(view: View, rng: Random) -> Cut:
+def majorities_ring(view: ClusterView, rng: Random) -> Cut:
     """Every node sees a majority, and no two see the same one."""
     circle = tuple(rng.sample(view.nodes, len(view.nodes)))
-    links = grudges.majorities_ring(circle)
+    links = link_sets.majorities_ring(circle)
     if not links:
         raise NoTarget("a ring of majorities takes four nodes")
     return Cut(links, (circle,))
 
 
-def one_way(view: View, rng: Random) -> Cut:
+def one_way(view: ClusterView, rng: Random) -> Cut:
     """One node, half of the time the leader, that is heard but does not hear, or hears but is not heard."""
     (victim,) = pick(view.nodes, 1, view.leader, rng)
     others = tuple(name for name in view.nodes if name != victim)
     groups = ((victim,), others) if rng.random() < 0.5 else (others, (victim,))
-    return Cut(grudges.one_way(*groups), groups)
+    return Cut(link_sets.one_way(*groups), groups)
 
 
-_PLANS: Final[Mapping[str, tuple[Variant, Callable[[View, Random], Cut]]]] = {
+_PLANS: Final[Mapping[str, tuple[Variant, Callable[[ClusterView, Random], Cut]]]] = {
     "halves": (Variant(1), halves),
     "majority-minority": (Variant(2), majority_minority),
     "isolate-leader": (Variant(5), isolate_leader),
@@ -116,12 +116,12 @@ class Partition:
     def variants(self) -> Mapping[str, Variant]:
         return {name: variant for name, (variant, _) in _PLANS.items()}
 
-    def plan(self, variant: str, view: View, rng: Random) -> Cut:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Cut:
         if len(view.nodes) < 2:
             raise NoTarget("a single node cannot be partitioned")
         return _PLANS[variant][1](view, rng)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Cut:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Cut:
         """`groups` that do not reach each other (a node in none of them reaches all; a single group is cut off from all
         others), or `links` that are cut, each a source and a target."""
         check_names(details, ["groups", "links"], "a partition")
@@ -133,12 +133,12 @@ class Partition:
         """Groups if they describe the partition completely, otherwise links."""
         links = frozenset(Link(*link.split("->")) for link in value["cut"])
         groups = [list(group) for group in value["groups"]]
-        if len(groups) > 1 and grudges.components(*groups) == links:
+        if len(groups) > 1 and link_sets.components(*groups) == links:
             return {"groups": groups}
         return {"links": [list(link) for link in sorted(links)]}
 
 
-def _cut_groups(value: Any, view: View) -> Cut:
+def _cut_groups(value: Any, view: ClusterView) -> Cut:
     groups = tuple(node_list(group, "groups", view) for group in _lists(value, "groups"))
     everyone = [name for group in groups for name in group]
     if len(groups) == 1:
@@ -147,10 +147,10 @@ def _cut_groups(value: Any, view: View) -> Cut:
         raise BadInput("one of the 'groups' has every node, so there is none to cut off from it")
     if len(set(everyone)) < len(everyone):
         raise BadInput("a node is in two 'groups'")
-    return Cut(grudges.components(*groups), groups)
+    return Cut(link_sets.components(*groups), groups)
 
 
-def _cut_links(value: Any, view: View) -> Cut:
+def _cut_links(value: Any, view: ClusterView) -> Cut:
     pairs = [node_list(pair, "links", view) for pair in _lists(value, "links")]
     if any(len(pair) != 2 for pair in pairs):
         raise BadInput("each of the 'links' takes two nodes, the sender and the one that does not hear it")

@@ -14,8 +14,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import AFTER_EFFECTS, TORN, all_free, check_names, some_nodes
-from raftstorm.harness.nemesis.fault import Variant, View, offered
+from raftstorm.harness.nemesis.details import AFTER_EFFECTS, TORN, check_names, node_set, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, FEWER_THAN_HALF, MAJORITY, WEIGHTS, aimed, choose
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
@@ -35,10 +35,10 @@ class Outage:
         return {} if self.after_effects is None else {AFTER_EFFECTS: self.after_effects}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.power).cut(self.targets, after_effects=self.after_effects, torn=self.torn)
+        return await require(capabilities.power).cut(self.targets, after_effects=self.after_effects, torn=self.torn)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.power).restore(self.targets)
+        return await require(capabilities.power).restore(self.targets)
 
 
 @dataclass(frozen=True)
@@ -56,12 +56,12 @@ class PowerFault:
             **aimed(FEWER_THAN_HALF, shape=TORN),
         }
 
-    def plan(self, variant: str, view: View, rng: Random) -> Outage:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Outage:
         at_work, torn = variant.startswith(AT_WORK), variant.startswith(TORN)
         targets = choose(variant.removeprefix(f"{AT_WORK}-").removeprefix(f"{TORN}-"), view, rng)
         return Outage(targets, rng.randint(0, MOST_EFFECTS) if at_work else None, torn)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Outage:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Outage:
         """`nodes`: those that lose power. `after_effects`: not at once, but after the server has done this many more
         things. `torn`: true means just when it makes something durable, of which a part remains."""
         check_names(details, ["nodes", AFTER_EFFECTS, TORN], "a power fault")
@@ -72,7 +72,7 @@ class PowerFault:
             raise BadInput("a power fault takes 'after_effects' or 'torn', not both")
         if after is not None and (isinstance(after, bool) or not isinstance(after, int) or after < 0):
             raise BadInput(f"'after_effects' takes a whole number from 0, not {after!r}")
-        return Outage(all_free(some_nodes(details, "nodes", view), view), after, torn)
+        return Outage(require_free(node_set(details, "nodes", view), view), after, torn)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         when = {name: value[name] for name in (AFTER_EFFECTS, TORN) if name in value}

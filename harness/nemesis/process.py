@@ -15,8 +15,8 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
-from raftstorm.harness.nemesis.fault import Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, DEPOSED, LEADER, MAJORITY, MINORITY, ONE, WEIGHTS, aimed, choose
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
@@ -29,10 +29,10 @@ class Killing:
         return {}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.processes).kill(self.targets)
+        return await require(capabilities.processes).kill(self.targets)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.processes).restart(self.targets)
+        return await require(capabilities.processes).restart(self.targets)
 
 
 @dataclass(frozen=True)
@@ -43,10 +43,10 @@ class Pausing:
         return {}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.processes).pause(self.targets)
+        return await require(capabilities.processes).pause(self.targets)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.processes).resume(self.targets)
+        return await require(capabilities.processes).resume(self.targets)
 
 
 @dataclass(frozen=True)
@@ -62,13 +62,13 @@ class ProcessFault:
     def variants(self) -> Mapping[str, Variant]:
         return aimed(self.weights, stops=True)
 
-    def plan(self, variant: str, view: View, rng: Random) -> Killing | Pausing:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Killing | Pausing:
         return self.injection(choose(variant, view, rng))
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Killing | Pausing:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Killing | Pausing:
         """`nodes`: the nodes to hit."""
         check_names(details, ["nodes"], f"a {self.name}")
-        return self.injection(all_free(some_nodes(details, "nodes", view), view))
+        return self.injection(require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"])}

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.harness.nemesis.fault import View
+from raftstorm.harness.nemesis.fault import ClusterView
 from raftstorm.harness.nemesis.targets import majority
 
 LEADS_NS: Final = 1_500_000_000
@@ -21,7 +21,7 @@ class QuorumRecovery:
         self._down = False
         self._leads_since_ns: int | None = None
 
-    def needed(self, view: View, now_ns: int) -> bool:
+    def needed(self, view: ClusterView, now_ns: int) -> bool:
         """Call this whenever a fault looks for nodes."""
         if len(view.free) < majority(len(view.nodes)):
             self._down, self._leads_since_ns = True, None

@@ -13,8 +13,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.targets import FEWER_THAN_HALF, LEADER, ONE, aimed, choose, spares_quorum
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
@@ -27,10 +27,10 @@ class Replacement:
         return {}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.replacements).lose(fault, self.targets)
+        return await require(capabilities.replacements).lose(fault, self.targets)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.replacements).replace(fault, self.targets)
+        return await require(capabilities.replacements).replace(fault, self.targets)
 
 
 @dataclass(frozen=True)
@@ -44,19 +44,19 @@ class ReplaceFault:
         """The remaining nodes have to remove the lost ones from the membership."""
         return aimed(FEWER_THAN_HALF | {ONE: 3, LEADER: 2})
 
-    def plan(self, variant: str, view: View, rng: Random) -> Replacement:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Replacement:
         targets = choose(variant, view, rng)
         if not spares_quorum(targets, view):
             raise NoTarget("too few nodes would be left to remove the lost ones")
         return Replacement(targets)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Replacement:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Replacement:
         """`nodes`: the lost ones, fewer than half of all."""
         check_names(details, ["nodes"], "a replace fault")
-        nodes = some_nodes(details, "nodes", view)
+        nodes = node_set(details, "nodes", view)
         if not spares_quorum(nodes, view):
             raise BadInput("'nodes' takes fewer than half of all: the others could not remove more from the cluster")
-        return Replacement(all_free(nodes, view))
+        return Replacement(require_free(nodes, view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"])}

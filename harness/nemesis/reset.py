@@ -13,8 +13,8 @@ from math import exp, log
 from random import Random
 from typing import Any, Final
 
-from raftstorm.harness.nemesis.exact import check_names, links, positive_seconds
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, links, positive_seconds
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.packets import EVERYWHERE, GROUPS, LINK, NODE, links_at
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 
@@ -34,13 +34,13 @@ class Resetting:
         return tuple(sorted({name for link in self.links for name in link}))
 
     def describe(self) -> Mapping[str, Any]:
-        return {"links": [link.words for link in sorted(self.links)], "every_s": self.every_s}
+        return {"links": [link.label for link in sorted(self.links)], "every_s": self.every_s}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.resets).begin(fault, self.links, self.every_s)
+        return await require(capabilities.resets).begin(fault, self.links, self.every_s)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await offered(capabilities.resets).end(fault)
+        return await require(capabilities.resets).end(fault)
 
 
 @dataclass(frozen=True)
@@ -53,13 +53,13 @@ class ResetFault:
     def variants(self) -> Mapping[str, Variant]:
         return {name: Variant(weight) for name, weight in _WEIGHTS.items()}
 
-    def plan(self, variant: str, view: View, rng: Random) -> Resetting:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Resetting:
         if len(view.nodes) < 2:
             raise NoTarget("there are no connections between fewer than two nodes")
         low, high = EVERY_S
         return Resetting(links_at(variant, view, rng), round(exp(rng.uniform(log(low), log(high))), 3))
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Resetting:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Resetting:
         """`links`: connections that the first node of each has dialled to the second; `every_s`: how often they are
         reset, in seconds."""
         check_names(details, ["links", "every_s"], "a reset fault")

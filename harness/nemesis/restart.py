@@ -17,8 +17,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import all_free, check_names, node_list, positive_seconds, some_nodes
-from raftstorm.harness.nemesis.fault import Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_list, node_set, positive_seconds, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import ALL, DEPOSED, WEIGHTS, aimed, choose
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
@@ -42,12 +42,12 @@ class Restarting:
     kills: list[Kill] = field(default_factory=list, compare=False, kw_only=True)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        up = await offered(capabilities.processes).restart(self.targets)
-        return Evidence(effective=up.effective, details={**up.details, "kills": self.kills}, trouble=up.trouble)
+        up = await require(capabilities.processes).restart(self.targets)
+        return Evidence(effective=up.effective, details={**up.details, "kills": self.kills}, reason=up.reason)
 
     async def _kill(self, names: tuple[str, ...], capabilities: Capabilities) -> Evidence:
-        killed = await offered(capabilities.processes).kill(names)
-        trouble = {} if killed.effective else {"trouble": killed.trouble}
+        killed = await require(capabilities.processes).kill(names)
+        trouble = {} if killed.effective else {"trouble": killed.reason}
         self.kills.append({"nodes": list(names), **trouble})
         return killed
 
@@ -66,7 +66,7 @@ class Storm(Restarting):
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
         while not stop.done():
             await world.sleep(self.down_s)
-            await offered(capabilities.processes).restart(self.targets, prove=False)
+            await require(capabilities.processes).restart(self.targets, prove=False)
             if stop.done():
                 return
             await world.sleep(self.up_s)
@@ -84,7 +84,7 @@ class Rolling(Restarting):
         return await self._kill(self.targets[:1], capabilities)
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
-        processes = offered(capabilities.processes)
+        processes = require(capabilities.processes)
         for before, name in zip(self.targets, self.targets[1:], strict=False):
             up = await processes.restart((before,))
             if stop.done() or not up.effective:
@@ -108,14 +108,14 @@ class RestartFault:
             ROLLING: Variant(3, long=True),
         }
 
-    def plan(self, variant: str, view: View, rng: Random) -> Storm | Rolling:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Storm | Rolling:
         if variant == ROLLING:
             everyone = choose(ALL, view, rng)
             return Rolling(tuple(rng.sample(everyone, len(everyone))))
         targets = choose(variant.removeprefix(f"{STORM}-"), view, rng)
         return Storm(targets, round(rng.uniform(*UP_S), 3), round(rng.uniform(*DOWN_S), 3))
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Storm | Rolling:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Storm | Rolling:
         """`shape`: a storm of these `nodes`, which stay up for `up_s` and down for `down_s`; or a rolling restart of
         these `nodes` in this order."""
         check_names(details, ["nodes", "shape", "up_s", "down_s"], "a restart")
@@ -126,8 +126,8 @@ class RestartFault:
         if shape == ROLLING:
             if "up_s" in details or "down_s" in details:
                 raise BadInput("'up_s' and 'down_s' are only for storms: a rolling restart takes its own time")
-            return Rolling(all_free(node_list(details.get("nodes"), "nodes", view), view))
-        nodes = all_free(some_nodes(details, "nodes", view), view)
+            return Rolling(require_free(node_list(details.get("nodes"), "nodes", view), view))
+        nodes = require_free(node_set(details, "nodes", view), view)
         return Storm(nodes, positive_seconds(details, "up_s"), positive_seconds(details, "down_s"))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

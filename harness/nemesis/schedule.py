@@ -23,12 +23,12 @@ from itertools import accumulate
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.calms import calms
 from raftstorm.harness.nemesis.coincidences import Occasion, coincide
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault import FaultKind, Variant, hits_one
-from raftstorm.harness.nemesis.slots import Slot, Window
-from raftstorm.harness.nemesis.weighted_shuffle import Deck
+from raftstorm.harness.nemesis.load_shaping import calms
+from raftstorm.harness.nemesis.time_slots import Slot, Window
+from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 
 QUIET_BEGINNING_S: Final = 5.0
 QUIET_END_S: Final = 3.0
@@ -53,7 +53,7 @@ FEW_KINDS: Final = 4
 
 
 @dataclass(frozen=True)
-class Timed:
+class ScheduledCommand:
     """A command, and when (seconds of run time since the main phase began)."""
 
     at_s: float
@@ -78,7 +78,7 @@ def window(time_limit_s: float) -> Window:
     )
 
 
-def draw_schedule(
+def generate_schedule(
     rng: Random,
     kinds: Mapping[str, FaultKind],
     *,
@@ -88,7 +88,7 @@ def draw_schedule(
     shape: str = RANDOM,
     load: float = 0.0,
     occasions: Sequence[Occasion] = (),
-) -> list[Timed]:
+) -> list[ScheduledCommand]:
     """The commands of a run, sorted by time. `interval_s`: mean seconds between the beginnings of two faults (or
     groups) of one kind, which also scales their durations; `rarity`: they come that many times less often, but last as
     long. `load`: the usual one, if it is to change around partitions. `occasions`: coincidences of this run, besides
@@ -100,7 +100,7 @@ def draw_schedule(
         tracks = coincide(rng, tracks, kinds, open_s, occasions)
     slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)
     loads = calms(rng, tracks.get("partition", ()), load, open_s) if load else ()
-    changes = [Timed(change.at_s, Load(change.per_second)) for change in loads]
+    changes = [ScheduledCommand(change.at_s, Load(change.per_second)) for change in loads]
     return sorted([*changes, *_commands(slots)], key=lambda timed: timed.at_s)
 
 
@@ -109,7 +109,9 @@ def rarity_of(kinds: int) -> float:
     return max(1.0, kinds / FEW_KINDS)
 
 
-def turned(commands: Iterable[Timed], others: Iterable[Timed], at_s: float, mark: str) -> list[Timed]:
+def turned(
+    commands: Iterable[ScheduledCommand], others: Iterable[ScheduledCommand], at_s: float, mark: str
+) -> list[ScheduledCommand]:
     """One schedule until `at_s`, the other from then on: the faults and calms of each that begin in its part, to their
     ends. `mark` is appended to the names of the other's faults."""
     first, second = list(commands), [_renamed(timed, mark) for timed in others]
@@ -132,16 +134,16 @@ def turned(commands: Iterable[Timed], others: Iterable[Timed], at_s: float, mark
     return sorted([*loads, *kept], key=lambda timed: timed.at_s)
 
 
-def _renamed(timed: Timed, mark: str) -> Timed:
+def _renamed(timed: ScheduledCommand, mark: str) -> ScheduledCommand:
     if not isinstance(timed.command, Begin | End):
         return timed
     return replace(timed, command=replace(timed.command, fault=f"{timed.command.fault}{mark}"))
 
 
-def _calms(commands: Iterable[Timed]) -> list[list[Timed]]:
+def _calms(commands: Iterable[ScheduledCommand]) -> list[list[ScheduledCommand]]:
     """The changes of the load that belong together: the last of each goes back to the usual one."""
     loads = [timed for timed in commands if isinstance(timed.command, Load)]
-    calms: list[list[Timed]] = [[]]
+    calms: list[list[ScheduledCommand]] = [[]]
     for timed in loads:
         calms[-1].append(timed)
         if timed.command == loads[-1].command:
@@ -153,15 +155,15 @@ def _slot_order(slot: Slot) -> tuple[float, str]:
     return slot.begin_s, slot.kind
 
 
-def _commands(slots: Iterable[Slot]) -> Iterable[Timed]:
+def _commands(slots: Iterable[Slot]) -> Iterable[ScheduledCommand]:
     for number, slot in enumerate(slots, start=1):
-        yield Timed(slot.begin_s, Begin(f"f{number}", slot.kind, slot.variant))
-        yield Timed(slot.end_s, End(f"f{number}"))
+        yield ScheduledCommand(slot.begin_s, Begin(f"f{number}", slot.kind, slot.variant))
+        yield ScheduledCommand(slot.end_s, End(f"f{number}"))
 
 
 def _track(rng: Random, kind: FaultKind, open_s: Window, pace: Pace) -> list[Slot]:
     """The faults of one kind. The first begins early, so that even a short run has one."""
-    deck = Deck(kind.variants, rng)
+    deck = WeightedShuffle(kind.variants, rng)
     slots: list[Slot] = []
     at_s = open_s.begin_s + rng.uniform(0.0, min(pace.apart_s, open_s.seconds) / 2)
     last_s = open_s.end_s - min(BRIEF[1] * pace.interval_s, open_s.seconds / 2)
@@ -178,7 +180,7 @@ def _swizzled(rng: Random, kind: FaultKind, open_s: Window, pace: Pace) -> list[
     single = {name: variant for name, variant in kind.variants.items() if hits_one(name)}
     if not single:
         return _track(rng, kind, open_s, pace)
-    deck = Deck(single, rng)
+    deck = WeightedShuffle(single, rng)
     slots: list[Slot] = []
     at_s = open_s.begin_s + rng.uniform(0.0, min(pace.apart_s, open_s.seconds) / 2)
     last_s = open_s.end_s - min(pace.interval_s, open_s.seconds / 2)

@@ -10,8 +10,8 @@ from functools import cached_property
 from random import Random
 from typing import Any
 
-from raftstorm.harness.nemesis.exact import all_free, check_names, some_nodes
-from raftstorm.harness.nemesis.fault import Variant, View, offered
+from raftstorm.harness.nemesis.details import check_names, node_set, require_free
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
 from raftstorm.harness.nemesis.targets import aimed, choose
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Shell
 
@@ -45,22 +45,22 @@ class ShellFault:
         begun = await shell.run(nodes, self.begins)
         if not begun.effective or not self.holds:
             return begun
-        return _both(begun, await shell.in_force(fault, nodes, self.holds))
+        return _both(begun, await shell.verify_active(fault, nodes, self.holds))
 
     async def end(self, fault: str, nodes: tuple[str, ...], shell: Shell) -> Evidence:
         """Raises ControlError."""
         ended = await shell.run(nodes, self.ends) if self.ends else Evidence(effective=True)
         if not ended.effective or not self.holds:
             return ended
-        return _both(ended, await shell.lifted(fault, nodes, self.holds))
+        return _both(ended, await shell.verify_inactive(fault, nodes, self.holds))
 
-    def plan(self, variant: str, view: View, rng: Random) -> Commanded:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Commanded:
         return Commanded(self, choose(variant, view, rng))
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Commanded:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Commanded:
         """`nodes`: the nodes to hit."""
         check_names(details, ["nodes"], f"the fault {self.name}")
-        return Commanded(self, all_free(some_nodes(details, "nodes", view), view))
+        return Commanded(self, require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"])}
@@ -77,12 +77,12 @@ class Commanded:
         return {}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await self.kind.begin(fault, self.targets, offered(capabilities.shell))
+        return await self.kind.begin(fault, self.targets, require(capabilities.shell))
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await self.kind.end(fault, self.targets, offered(capabilities.shell))
+        return await self.kind.end(fault, self.targets, require(capabilities.shell))
 
 
 def _both(command: Evidence, proof: Evidence) -> Evidence:
     details = {"command": command.details, "proof": proof.details}
-    return Evidence(effective=proof.effective, details=details, trouble=proof.trouble)
+    return Evidence(effective=proof.effective, details=details, reason=proof.reason)

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from random import Random
 from typing import Final
 
-from raftstorm.harness.nemesis.fault import NoTarget, Variant, View
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant
 
 ONE: Final = "one"
 MINORITY: Final = "minority"
@@ -44,12 +44,12 @@ def majority(count: int) -> int:
     return count // 2 + 1
 
 
-def spares_quorum(nodes: Collection[str], view: View) -> bool:
+def spares_quorum(nodes: Collection[str], view: ClusterView) -> bool:
     """Whether the other nodes are a majority."""
     return len(view.nodes) - len(nodes) >= majority(len(view.nodes))
 
 
-def choose(target: str, view: View, rng: Random) -> tuple[str, ...]:
+def choose(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]:
     """The free nodes to hit, in the order of `view.nodes`. Raises NoTarget."""
     total = len(view.nodes)
     if target == LEADER:
@@ -67,21 +67,21 @@ def choose(target: str, view: View, rng: Random) -> tuple[str, ...]:
     return _all(view)
 
 
-def known_leader(view: View) -> str:
+def known_leader(view: ClusterView) -> str:
     """Raises NoTarget if no leader is known."""
     if view.leader is None:
         raise NoTarget("nobody is known to lead at the moment")
     return view.leader
 
 
-def _deposed(view: View) -> str:
+def _deposed(view: ClusterView) -> str:
     """Its log may end with entries that no other has."""
     if view.deposed is None or view.deposed in view.busy:
         raise NoTarget("nobody is known to have led before, and to be up")
     return view.deposed
 
 
-def _followers(view: View) -> tuple[str, ...]:
+def _followers(view: ClusterView) -> tuple[str, ...]:
     """All nodes that can be hit, except the leader."""
     leader = known_leader(view)
     if not (followers := tuple(name for name in view.free if name != leader)):
@@ -89,14 +89,14 @@ def _followers(view: View) -> tuple[str, ...]:
     return followers
 
 
-def _all(view: View) -> tuple[str, ...]:
+def _all(view: ClusterView) -> tuple[str, ...]:
     """All nodes that can be hit. If others are already down, at least enough to take the quorum away."""
     if len(view.free) < majority(len(view.nodes)):
         raise NoTarget(f"only {len(view.free)} of {len(view.nodes)} nodes are up")
     return view.free
 
 
-def _some(count: int, view: View, rng: Random) -> tuple[str, ...]:
+def _some(count: int, view: ClusterView, rng: Random) -> tuple[str, ...]:
     if len(view.free) < count:
         raise NoTarget(f"only {len(view.free)} of {len(view.nodes)} nodes are up, but {count} are needed")
     return in_order(pick(view.free, count, view.leader, rng), view)
@@ -114,5 +114,5 @@ def pick(names: Sequence[str], count: int, leader: str | None, rng: Random) -> l
     return [str(leader), *picked[1:]]
 
 
-def in_order(names: Sequence[str], view: View) -> tuple[str, ...]:
+def in_order(names: Sequence[str], view: ClusterView) -> tuple[str, ...]:
     return tuple(name for name in view.nodes if name in names)

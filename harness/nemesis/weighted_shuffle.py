@@ -13,7 +13,7 @@ from random import Random
 from raftstorm.harness.nemesis.fault import Variant
 
 
-class Deck:
+class WeightedShuffle:
     def __init__(self, variants: Mapping[str, Variant], rng: Random) -> None:
         self._cards = [name for name, variant in variants.items() for _ in range(variant.weight)]
         self._rng = rng

@@ -11,7 +11,7 @@ from raftstorm.harness.node.layout import IMAGE, Layout
 Address = tuple[str, int]
 
 
-class Finished(NamedTuple):
+class CommandResult(NamedTuple):
     exit_code: int
     stdout: str
     stderr: str
@@ -20,7 +20,7 @@ class Finished(NamedTuple):
 class Control(Protocol):
     """A persistent connection to one node. All methods raise ControlError if the connection or the host is lost."""
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         """Run a shell command, as root except on the local backend. A non-zero exit code is returned, not raised."""
 
     async def read_file(self, path: str) -> bytes: ...

@@ -7,26 +7,25 @@ from what the harness intended. `fault` arguments are fault ids, and `names` are
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, Protocol
 
-import msgspec
-
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 
 IN_FORCE: Final = "in_force_after_s"
 """The evidence key for how soon a fault became active, used when verification takes much longer."""
 
 
-class Evidence(msgspec.Struct, kw_only=True):
+@dataclass(kw_only=True)
+class Evidence:
     """The observations that show whether injecting or healing a fault worked."""
 
     effective: bool
-    details: dict[str, Any] = {}
+    details: dict[str, Any] = field(default_factory=dict)
     """JSON values, by node or link: probes, counters, process states, clock readings."""
-    trouble: str | None = None
-    """The reason why it was not effective, naming the node."""
+    reason: str | None = None
+    """Why it was not effective, naming the node."""
 
 
 class Link(NamedTuple):
@@ -36,7 +35,7 @@ class Link(NamedTuple):
     target: str
 
     @property
-    def words(self) -> str:
+    def label(self) -> str:
         """The link as it appears in events, such as `n1->n2`."""
         return f"{self.source}->{self.target}"
 
@@ -76,13 +75,13 @@ class Clocks(Protocol):
 
 
 class Packets(Protocol):
-    async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
+    async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         """Impair these links. The effects of several faults on one link are combined."""
 
-    async def holds(self, fault: str) -> Evidence:
+    async def verify_active(self, fault: str) -> Evidence:
         """Verify that this fault is still active."""
 
-    async def calm(self, fault: str) -> Evidence:
+    async def heal(self, fault: str) -> Evidence:
         """Remove only this fault's impairments. Idempotent."""
 
     async def verify_healed(self) -> Evidence:
@@ -111,7 +110,7 @@ class DiskFailure(StrEnum):
     """Reads fail. The server is restarted, because it reads its files only at startup."""
 
 
-class Harm(StrEnum):
+class Corruption(StrEnum):
     """The ways in which a synced file can be corrupted."""
 
     BIT_FLIP = "bit-flip"
@@ -119,7 +118,7 @@ class Harm(StrEnum):
     """Shortens a file. The newest file is exempt, because that would look like an ordinary torn write."""
 
 
-class Stored(StrEnum):
+class FileKind(StrEnum):
     """The kinds of data file that a disk fault can target."""
 
     LOG = "log"
@@ -130,10 +129,12 @@ class Disks(Protocol):
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence: ...
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence: ...
 
-    async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
+    async def corrupt(
+        self, names: Collection[str], corruption: Corruption, file_kind: FileKind | None = None
+    ) -> Evidence:
         """Kill each server, corrupt one of its files and restart it. Only a minority may be corrupt at once."""
 
-    async def mend(self, names: Collection[str]) -> Evidence:
+    async def repair(self, names: Collection[str]) -> Evidence:
         """Repair the disks, and restart the servers that are down."""
 
     async def verify_healed(self) -> Evidence: ...
@@ -207,10 +208,10 @@ class Shell(Protocol):
     async def run(self, names: Collection[str], command: str, *, timeout_s: float = 10.0) -> Evidence:
         """Run a command on each node. It is effective if all of them exit with 0."""
 
-    async def in_force(self, fault: str, names: Collection[str], probe: str) -> Evidence:
+    async def verify_active(self, fault: str, names: Collection[str], probe: str) -> Evidence:
         """Verify that a fault is active: `probe` must exit with 0 on each node."""
 
-    async def lifted(self, fault: str, names: Collection[str], probe: str) -> Evidence:
+    async def verify_inactive(self, fault: str, names: Collection[str], probe: str) -> Evidence:
         """Verify that a fault is healed: `probe` must exit with 1 on each node."""
 
     async def verify_healed(self) -> Evidence:

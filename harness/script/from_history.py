@@ -16,7 +16,7 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
-from raftstorm.harness.nemesis.exact import WAITING
+from raftstorm.harness.nemesis.details import WAITING
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.script.timeline import Script, ScriptedFault, TimedCommand
 

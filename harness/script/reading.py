@@ -16,8 +16,8 @@ from raftstorm.harness.client import READ_MODES, READ_ONLY, Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import MOST_LOAD, Begin, Load, Note, check_command
-from raftstorm.harness.nemesis.exact import check_names
-from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View
+from raftstorm.harness.nemesis.details import check_names
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.script.format import check_format
 from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
 from raftstorm.harness.toml_file import TomlFile, ended, read_toml
@@ -168,7 +168,7 @@ def _held(fault: ScriptedFault, nodes: Sequence[str]) -> Sequence[str]:
     if not kind.exclusive or fault.exact is None:
         return ()
     try:
-        return kind.exact(fault.exact, View(tuple(nodes))).targets
+        return kind.exact(fault.exact, ClusterView(tuple(nodes))).targets
     except NoTarget:  # roles are resolved only during the run
         return ()
 

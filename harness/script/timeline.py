@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.nemesis.commands import Begin, End, Load, Note
-from raftstorm.harness.nemesis.schedule import Timed
+from raftstorm.harness.nemesis.schedule import ScheduledCommand
 
 
 @dataclass(frozen=True)
@@ -53,15 +53,18 @@ class Script:
         """The fault kinds in the script, sorted."""
         return tuple(sorted({fault.kind for fault in self.faults}))
 
-    def commands(self) -> list[Timed]:
+    def commands(self) -> list[ScheduledCommand]:
         """The commands for the nemesis, sorted by time. At the same instant, ends come first."""
         ordered = sorted(self.faults, key=lambda fault: fault.at_s)
         commands = [
             timed
             for number, fault in enumerate(ordered, start=1)
-            for timed in (Timed(fault.at_s, _begin(f"f{number}", fault)), Timed(fault.until_s, End(f"f{number}")))
+            for timed in (
+                ScheduledCommand(fault.at_s, _begin(f"f{number}", fault)),
+                ScheduledCommand(fault.until_s, End(f"f{number}")),
+            )
         ]
-        commands += [Timed(entry.at_s, entry.command) for entry in self.timed_commands]
+        commands += [ScheduledCommand(entry.at_s, entry.command) for entry in self.timed_commands]
         return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Begin)))
 
 

@@ -12,7 +12,7 @@ from raftstorm.harness.shell.probe import address, probe
 
 
 class Barrier(Protocol):
-    """Blocks traffic between nodes. All methods may raise Trouble or ControlError."""
+    """Blocks traffic between nodes. All methods may raise FaultError or ControlError."""
 
     @property
     def counted(self) -> str:

@@ -16,9 +16,9 @@ from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
-from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state
+from raftstorm.harness.shell.execution import Details, FaultError, on_each, run, script
+from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state
 from raftstorm.harness.shell.server import node_pid
-from raftstorm.harness.shell.shell import Details, Trouble, on_each, run, script
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Lock
@@ -91,14 +91,14 @@ class ShellClocks:
         if offset_s is None:
             return await self._proof_without_process(clock, lifting=lifting)
         if not _near(offset_s, clock.total_s):
-            raise Trouble(f"{clock.node.name}: the clock is off by {offset_s:+.4f} s, not by {clock.total_s:+.4f} s")
+            raise FaultError(f"{clock.node.name}: the clock is off by {offset_s:+.4f} s, not by {clock.total_s:+.4f} s")
         return {"set_s": _rounded(clock.total_s), "read_s": _rounded(offset_s)}
 
     async def _proof_without_process(self, clock: _NodeClock, *, lifting: bool) -> Details:
         """Accept a dead or paused server when healing, since it reads the file once it runs again."""
         state = await self._process_state(clock.node)
         if not lifting or state not in (GONE, STOPPED):
-            raise Trouble(f"{clock.node.name}: the server does not report its time (process state {state})")
+            raise FaultError(f"{clock.node.name}: the server does not report its time (process state {state})")
         return {"set_s": _rounded(clock.total_s), "process": state}
 
     async def _process_state(self, node: Node) -> str:
@@ -108,9 +108,9 @@ class ShellClocks:
     async def _verify(self, clock: _NodeClock) -> Details:
         offset_s = await self._read(clock, 0.0)
         if offset_s is None:
-            raise Trouble(f"{clock.node.name}: the server does not report its time")
+            raise FaultError(f"{clock.node.name}: the server does not report its time")
         if not _near(offset_s, 0.0):
-            raise Trouble(f"{clock.node.name}: the clock is off by {offset_s:+.4f} s")
+            raise FaultError(f"{clock.node.name}: the clock is off by {offset_s:+.4f} s")
         return {"read_s": _rounded(offset_s)}
 
     async def _read(self, clock: _NodeClock, expected_s: float) -> float | None:

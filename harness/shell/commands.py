@@ -9,8 +9,8 @@ from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, reason
 from raftstorm.harness.shell.server import node_pid
-from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, reason
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
@@ -32,11 +32,11 @@ class ShellCommands:
     async def run(self, names: Collection[str], command: str, *, timeout_s: float = 10.0) -> Evidence:
         return await self._each(names, command, 0, timeout_s)
 
-    async def in_force(self, fault: str, names: Collection[str], probe: str) -> Evidence:
+    async def verify_active(self, fault: str, names: Collection[str], probe: str) -> Evidence:
         self._probes[fault] = (tuple(names), probe)
         return await self._each(names, probe, 0)
 
-    async def lifted(self, fault: str, names: Collection[str], probe: str) -> Evidence:
+    async def verify_inactive(self, fault: str, names: Collection[str], probe: str) -> Evidence:
         found = await self._each(names, probe, OVER)
         if found.effective:
             self._probes.pop(fault, None)
@@ -44,7 +44,7 @@ class ShellCommands:
 
     async def verify_healed(self) -> Evidence:
         found = {fault: await self._each(names, probe, OVER) for fault, (names, probe) in self._probes.items()}
-        errors = [f"{fault}: {each.trouble}" for fault, each in found.items() if not each.effective]
+        errors = [f"{fault}: {each.reason}" for fault, each in found.items() if not each.effective]
         return evidence({fault: each.details for fault, each in found.items()}, errors)
 
     async def _each(
@@ -57,7 +57,7 @@ class ShellCommands:
         line = shlex.join(["env", *_environment(node, await node_pid(self._system, node)), "sh", "-c", command])
         result = await node.control.run(line, timeout_s=timeout_s)
         if result.exit_code != expected_code:
-            raise Trouble(f"{node.name}: `{command}`: {reason(result) if result.exit_code else 'it still holds'}")
+            raise FaultError(f"{node.name}: `{command}`: {reason(result) if result.exit_code else 'it still holds'}")
         return {"exit_code": result.exit_code, "printed": result.stdout.strip()[-MOST_PRINTED:]}
 
 

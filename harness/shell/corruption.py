@@ -11,13 +11,13 @@ from fnmatch import fnmatchcase
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.node.capabilities import Harm, Stored
+from raftstorm.harness.node.capabilities import Corruption, FileKind
 from raftstorm.harness.system import System, traits
 
 ANY: Final = ("*",)
 
 
-class Durable(NamedTuple):
+class SyncedFile(NamedTuple):
     """A file with `size` synced bytes, of which `settled` predate the last sync that extended it."""
 
     path: str
@@ -25,7 +25,7 @@ class Durable(NamedTuple):
     settled: int
 
 
-class Wound(NamedTuple):
+class Damage(NamedTuple):
     """A bit flip at `byte`, or a truncation there if `bit` is None."""
 
     path: str
@@ -33,14 +33,16 @@ class Wound(NamedTuple):
     bit: int | None
 
 
-def draw_wound(files: Iterable[Durable], harm: Harm, rng: Random, among: Sequence[str] = ANY) -> Wound | None:
+def choose_damage(
+    files: Iterable[SyncedFile], harm: Corruption, rng: Random, among: Sequence[str] = ANY
+) -> Damage | None:
     """Choose random damage in a file that matches one of the patterns, or return None if there is none.
 
     The pattern is chosen first, so that a snapshot is hit as often as all log segments together.
     """
-    *older, last = sorted(files) or [Durable("", 0, 0)]
+    *older, last = sorted(files) or [SyncedFile("", 0, 0)]
     candidates = [(file.path, file.size) for file in older]
-    if harm is Harm.BIT_FLIP:
+    if harm is Corruption.BIT_FLIP:
         candidates.append((last.path, last.settled))
     groups = [
         [candidate for candidate in candidates if candidate[1] and fnmatchcase(candidate[0], pattern)]
@@ -49,10 +51,10 @@ def draw_wound(files: Iterable[Durable], harm: Harm, rng: Random, among: Sequenc
     if not any(groups):
         return None
     path, size = rng.choice(rng.choice([group for group in groups if group]))
-    return Wound(path, rng.randrange(size), rng.randrange(8) if harm is Harm.BIT_FLIP else None)
+    return Damage(path, rng.randrange(size), rng.randrange(8) if harm is Corruption.BIT_FLIP else None)
 
 
-def patterns(system: System, stored: Stored | None) -> Sequence[str]:
+def patterns(system: System, stored: FileKind | None) -> Sequence[str]:
     """Return the system's glob patterns for one kind of file, or for all kinds."""
     if files := traits(system).files:
         return [*files.values()] if stored is None else [files[stored]]

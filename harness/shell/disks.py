@@ -15,12 +15,12 @@ import msgspec
 
 from raftstorm.harness.errors import ControlError, ServerEnded
 from raftstorm.harness.node import Node
-from raftstorm.harness.node.capabilities import DiskFailure, Evidence, Harm, Stored
-from raftstorm.harness.shell.corruption import Durable, Wound, draw_wound, patterns, too_many
-from raftstorm.harness.shell.inspect import GONE, signal
+from raftstorm.harness.node.capabilities import Corruption, DiskFailure, Evidence, FileKind
+from raftstorm.harness.shell.corruption import Damage, SyncedFile, choose_damage, patterns, too_many
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, reason, run
+from raftstorm.harness.shell.process_state import GONE, signal
 from raftstorm.harness.shell.processes import ANSWER_TIMEOUT_S, ASK_AGAIN_S, ShellProcesses
 from raftstorm.harness.shell.server import node_pid, printed, start_node
-from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, reason, run
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
@@ -64,24 +64,24 @@ async def wait_for_disk(node: Node) -> None:
 
 
 async def ask(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
-    """Send requests to a node's disk and return one response each. Raises Trouble, ControlError."""
+    """Send requests to a node's disk and return one response each. Raises FaultError, ControlError."""
     arguments = [request if isinstance(request, str) else msgspec.json.encode(request).decode() for request in requests]
     result = await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=ANSWER_S)
     if result.exit_code == _NO_ANSWER:
         raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(result)}")
     if result.exit_code != 0:
-        raise Trouble(f"{node.name}: {reason(result)}")
+        raise FaultError(f"{node.name}: {reason(result)}")
     return [msgspec.json.decode(line, type=dict[str, Any]) for line in result.stdout.splitlines()]
 
 
 async def _check_disk_used(node: Node) -> None:
-    """Raise Trouble if an unmodified image keeps its data elsewhere, where a disk fault would test nothing."""
+    """Raise FaultError if an unmodified image keeps its data elsewhere, where a disk fault would test nothing."""
     written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
     if node.server is not None and not await run(node, written):
-        raise Trouble(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
+        raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
 
 
-class OnDisks:
+class DiskCapability:
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         self._world = world
         self._nodes = by_name(nodes)
@@ -98,18 +98,18 @@ class OnDisks:
             return before
         started = await self._processes.restart(names)
         details = {name: {**before.details[name], **started.details[name]} for name in before.details}
-        return evidence(details, [started.trouble] if started.trouble else [])
+        return evidence(details, [started.reason] if started.reason else [])
 
     async def _pid(self, node: Node) -> int:
         pid = await node_pid(self._system, node)
         if pid is None:
-            raise Trouble(f"{node.name}: no server process is running")
+            raise FaultError(f"{node.name}: no server process is running")
         return pid
 
     async def _kill(self, node: Node) -> Details:
         killed = await self._processes.kill([node.name])
-        if killed.trouble:
-            raise Trouble(killed.trouble)
+        if killed.reason:
+            raise FaultError(killed.reason)
         return {"killed": killed.details[node.name]["pid"]}
 
     async def _try_start(self, node: Node) -> Details:
@@ -137,7 +137,7 @@ class OnDisks:
         return self._rng.getrandbits(32)
 
 
-class ShellPower(OnDisks):
+class ShellPower(DiskCapability):
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: bool = False) -> Evidence:
         return await self._each(names, lambda node: self._cut(node, after_effects, torn), "cut")
 
@@ -154,9 +154,9 @@ class ShellPower(OnDisks):
         [outage] = await ask(node, {**command, "within_s": AT_WORK_S})
         state = await signal(node, pid, "KILL", "''|Z|X")
         if state != GONE:
-            raise Trouble(f"{node.name}: process {pid} still runs without power, in state {state}")
+            raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
         if torn and not outage["at_work"]:
-            raise Trouble(f"{node.name}: the server has synced nothing that could be torn for {AT_WORK_S:g} s")
+            raise FaultError(f"{node.name}: the server has synced nothing that could be torn for {AT_WORK_S:g} s")
         return {"pid": pid, "state": state, **outage}
 
     async def _switch_on(self, node: Node) -> Details:
@@ -166,53 +166,55 @@ class ShellPower(OnDisks):
     async def _verify(self, node: Node) -> Details:
         [status] = await ask(node, STATUS)
         if status["off"]:
-            raise Trouble(f"{node.name} has no power")
+            raise FaultError(f"{node.name} has no power")
         return {"off": False}
 
 
-class HarmedDisks(OnDisks, ABC):
+class CorruptibleDisks(DiskCapability, ABC):
     """The backend-independent part of corrupting and repairing files."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
         super().__init__(world, nodes, system)
         self._corrupted: set[str] = set()
 
-    async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
-        among = patterns(self._system, stored)
+    async def corrupt(
+        self, names: Collection[str], corruption: Corruption, file_kind: FileKind | None = None
+    ) -> Evidence:
+        among = patterns(self._system, file_kind)
         if not among:
-            return evidence({}, [f"{self._system.name} does not say which of its files hold its {stored}"])
+            return evidence({}, [f"{self._system.name} does not say which of its files hold its {file_kind}"])
         if error := too_many(self._corrupted.union(names), self._nodes):
             return evidence({}, [error])
         self._corrupted.update(names)
-        return await self._each(names, lambda node: self._corrupt(node, harm, among), harm)
+        return await self._each(names, lambda node: self._corrupt(node, corruption, among), corruption)
 
-    async def mend(self, names: Collection[str]) -> Evidence:
+    async def repair(self, names: Collection[str]) -> Evidence:
         mended = await self._each(names, self._repair, "mend")
         if mended.effective:
             self._corrupted.difference_update(names)
         return await self._then_start(mended, names)
 
-    async def _corrupt(self, node: Node, harm: Harm, among: Sequence[str]) -> Details:
+    async def _corrupt(self, node: Node, corruption: Corruption, among: Sequence[str]) -> Details:
         """Kill the server, corrupt a file that matches one of the patterns, and try to restart it."""
         await _check_disk_used(node)
         killed = await self._kill(node)
-        wound = draw_wound(await self._durable(node), harm, self._rng, among)
+        wound = choose_damage(await self._durable(node), corruption, self._rng, among)
         if wound is None:
-            raise Trouble(f"{node.name}: there is no file that could be damaged that way")
+            raise FaultError(f"{node.name}: there is no file that could be damaged that way")
         return {**killed, **await self._apply_damage(node, wound), **await self._try_start(node)}
 
     @abstractmethod
-    async def _durable(self, node: Node) -> Sequence[Durable]:
+    async def _durable(self, node: Node) -> Sequence[SyncedFile]:
         """The files with durable content."""
 
     @abstractmethod
-    async def _apply_damage(self, node: Node, wound: Wound) -> Details: ...
+    async def _apply_damage(self, node: Node, wound: Damage) -> Details: ...
 
     @abstractmethod
     async def _repair(self, node: Node) -> Details: ...
 
 
-class ShellDisks(HarmedDisks):
+class ShellDisks(CorruptibleDisks):
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
         return await self._each(names, lambda node: self._slow(node, sync_s), "slow")
 
@@ -226,7 +228,7 @@ class ShellDisks(HarmedDisks):
         await _check_disk_used(node)
         _, probe = await ask(node, {"do": "set", "sync_s": sync_s}, PROBE)
         if probe["sync"] != "ok" or probe["sync_s"] < _SLOW_SHARE * sync_s:
-            raise Trouble(f"{node.name}: a sync took {probe['sync_s']:g} s, not {sync_s:g} s")
+            raise FaultError(f"{node.name}: a sync took {probe['sync_s']:g} s, not {sync_s:g} s")
         return {"probe": probe}
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
@@ -236,14 +238,14 @@ class ShellDisks(HarmedDisks):
         _, probe = await ask(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
-            raise Trouble(f"{node.name}: a process met {probe[step]} at a {step}, not {error}")
+            raise FaultError(f"{node.name}: a process met {probe[step]} at a {step}, not {error}")
         return {**killed, "probe": probe, **(await self._try_start(node) if reads else {})}
 
-    async def _durable(self, node: Node) -> Sequence[Durable]:
+    async def _durable(self, node: Node) -> Sequence[SyncedFile]:
         [response] = await ask(node, {"do": "files"})
-        return [Durable(*file) for file in response["files"]]
+        return [SyncedFile(*file) for file in response["files"]]
 
-    async def _apply_damage(self, node: Node, wound: Wound) -> Details:
+    async def _apply_damage(self, node: Node, wound: Damage) -> Details:
         [damage] = await ask(node, {"do": "damage", **wound._asdict()})
         return damage
 
@@ -256,13 +258,13 @@ class ShellDisks(HarmedDisks):
     async def _verify(self, node: Node) -> Details:
         status, probe = await ask(node, STATUS, PROBE)
         if status["damaged"]:
-            raise Trouble(f"{node.name}: {', '.join(status['damaged'])} is damaged")
+            raise FaultError(f"{node.name}: {', '.join(status['damaged'])} is damaged")
         if in_force := [name for name in _FAULTS if status[name]]:
-            raise Trouble(f"{node.name}: the disk is not repaired: {', '.join(in_force)}")
+            raise FaultError(f"{node.name}: the disk is not repaired: {', '.join(in_force)}")
         self._check_healthy(node, probe)
         return {"probe": probe}
 
     def _check_healthy(self, node: Node, probe: Details) -> None:
         wrong = {step: probe[step] for step in _FINE if probe[step] != _FINE[step]}
         if wrong:
-            raise Trouble(f"{node.name}: the disk is not repaired: {wrong}")
+            raise FaultError(f"{node.name}: the disk is not repaired: {wrong}")

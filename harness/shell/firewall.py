@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from raftstorm.harness.node import Node
+from raftstorm.harness.shell.execution import run
 from raftstorm.harness.shell.probe_ports import USUAL, ProbePorts
-from raftstorm.harness.shell.shell import run
 
 PREFIX: Final = "raftstorm-"
 _WAIT: Final = "-w 5"
@@ -92,7 +92,7 @@ async def block(
 
 
 async def unblock(node: Node, chain: str) -> None:
-    """Removes this chain, if it is there. `leftovers` shows whether it worked. Raises Trouble."""
+    """Removes this chain, if it is there. `leftovers` shows whether it worked. Raises FaultError."""
     await run(node, CUTS.removal(chain))
 
 
@@ -115,7 +115,7 @@ def queue_rules(
 
 
 async def dropped(node: Node, chain: str, sources: Mapping[str, str]) -> dict[str, int]:
-    """Packets that the chain's rules have dropped, by the source's name. Raises Trouble."""
+    """Packets that the chain's rules have dropped, by the source's name. Raises FaultError."""
     listing = await run(node, f"{CUTS.iptables} -nvxL {chain}")
     return dict(zip(sources, drop_counts(listing), strict=True))
 
@@ -127,7 +127,7 @@ def drop_counts(listing: str) -> list[int]:
 
 
 async def leftovers(node: Node) -> list[str]:
-    """The names of all our chains for cuts on the node, whichever run made them. Raises Trouble."""
+    """The names of all our chains for cuts on the node, whichever run made them. Raises FaultError."""
     return our_chains(await run(node, CUTS.listing))
 
 

@@ -17,8 +17,8 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.barrier import Barrier, PacketFilter
 from raftstorm.harness.shell.bypass import BypassDetector
+from raftstorm.harness.shell.execution import FaultError, by_name, evidence
 from raftstorm.harness.shell.probe import REACHED, SILENT
-from raftstorm.harness.shell.shell import Trouble, by_name, evidence
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
@@ -49,7 +49,7 @@ class ShellNetwork:
         self._cuts[fault] = frozenset(links)
         try:
             return await self._cut(fault, self._cuts[fault])
-        except Trouble as error:
+        except FaultError as error:
             return evidence({}, [str(error)])
 
     async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
@@ -85,7 +85,7 @@ class ShellNetwork:
     async def heal(self, fault: str) -> Evidence:
         try:
             healed = await self._heal(fault, self._cuts.get(fault, frozenset()))
-        except Trouble as error:
+        except FaultError as error:
             return evidence({}, [str(error)])
         if healed.effective:
             self._cuts.pop(fault, None)
@@ -107,7 +107,7 @@ class ShellNetwork:
         try:
             left = await self._leftovers(self._nodes)
             outcomes = await self._probe(pairs, HEALED_PROBE_S)
-        except Trouble as error:
+        except FaultError as error:
             return evidence({}, [str(error)])
         kept = [f"{name} still has the rules {', '.join(left[name])}" for name in left if left[name]]
         return evidence({"probes": by_link(outcomes)}, kept + unreached(outcomes))
@@ -154,4 +154,4 @@ def unreached(outcomes: Mapping[Link, str]) -> list[str]:
 
 
 def by_link(outcomes: Mapping[Link, Any]) -> dict[str, Any]:
-    return {link.words: outcome for link, outcome in outcomes.items()}
+    return {link.label: outcome for link, outcome in outcomes.items()}

@@ -12,12 +12,12 @@ from typing import Any, Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import IN_FORCE, Evidence, Link
-from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance, together
+from raftstorm.harness.on_nodes.impairment import FREE, Impairment, combine
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, run
 from raftstorm.harness.shell.network import by_link
 from raftstorm.harness.shell.probe import SILENT, address, probe
 from raftstorm.harness.shell.program import call
 from raftstorm.harness.shell.queueing import PROGRAM, Queueing
-from raftstorm.harness.shell.shell import Details, Trouble, by_name, evidence, on_each, run
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 from raftstorm.harness.world.sync import Lock
@@ -33,7 +33,7 @@ AS_BEFORE_S: Final = 0.005
 WIDTH_SLACK: Final = 1.3
 """The tolerance on measured bandwidth, since packets sent after a pause arrive early."""
 
-Both = tuple[Hindrance, Hindrance]
+Both = tuple[Impairment, Impairment]
 """The impairment to verify on a link, and the link's total impairment."""
 Seen = dict[str, Any]
 """The ping statistics of one link."""
@@ -44,7 +44,7 @@ class ShellPackets:
         self._world = world
         self._nodes = by_name(nodes)
         self._queue = queueing or Queueing(self._nodes)
-        self._active: dict[str, dict[Link, Hindrance]] = {}
+        self._active: dict[str, dict[Link, Impairment]] = {}
         self._healing: set[str] = set()
         """Faults that were removed but whose healing is not verified yet."""
         self._locks = {name: Lock(world) for name in self._nodes}
@@ -58,20 +58,20 @@ class ShellPackets:
         self._baseline_lock = Lock(world)
         """Ensures that concurrent faults measure the baseline only once."""
 
-    async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
+    async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         try:
             async with self._baseline_lock:
                 await self._measure_baseline()
             # Recorded first, so that a partly applied fault is healed too.
-            self._active[fault] = dict.fromkeys(links, hindrance)
+            self._active[fault] = dict.fromkeys(links, impairment)
             return await self._disturb(fault, sorted(links))
-        except Trouble as error:
+        except FaultError as error:
             return evidence({}, [str(error)])
 
-    async def holds(self, fault: str) -> Evidence:
+    async def verify_active(self, fault: str) -> Evidence:
         return await self._on_targets(fault, lambda name: self._intact(name, fault), "holds")
 
-    async def calm(self, fault: str) -> Evidence:
+    async def heal(self, fault: str) -> Evidence:
         self._healing.add(fault)
         lifted = await self._on_targets(fault, lambda name: self._remove(name, fault), "calm")
         if not lifted.effective:
@@ -79,7 +79,7 @@ class ShellPackets:
         links = self._active.get(fault, {})
         try:
             measured, errors = await self._verify_unimpaired(link for link in links if self._on(link) is FREE)
-        except Trouble as error:
+        except FaultError as error:
             return evidence(lifted.details, [str(error)])
         if not errors:  # otherwise it is still being lifted, so that it is checked again
             self._forget(fault)
@@ -90,7 +90,7 @@ class ShellPackets:
         try:
             left = await gather(self._world, checks, name="leftovers")
             measured, errors = await self._verify_unimpaired(self._baseline_ms)  # empty if there never was a fault
-        except Trouble as error:
+        except FaultError as error:
             return evidence({}, [str(error)])
         return evidence({"links": by_link(measured)}, [*(error for each in left.values() for error in each), *errors])
 
@@ -113,7 +113,7 @@ class ShellPackets:
         proof = await self._verify(fault, links)
         while not proof.effective and self._world.now() < deadline_ns:
             proof = await self._verify(fault, links)
-        return Evidence(effective=proof.effective, details=put.details | after | proof.details, trouble=proof.trouble)
+        return Evidence(effective=proof.effective, details=put.details | after | proof.details, reason=proof.reason)
 
     async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
         wanted = {link: self._on(link) for link in links}
@@ -123,10 +123,10 @@ class ShellPackets:
         open_links = [link for link in links if link not in cut and link not in clogged]
         corrupting = [link for link in open_links if self._active[fault][link].corrupt and not wanted[link].clogged]
         checksum_errors = await self._new_checksum_errors(fault, {link.target for link in corrupting})
-        hidden = {"cut": [link.words for link in cut], "clogged": [link.words for link in clogged]}
+        hidden = {"cut": [link.label for link in cut], "clogged": [link.label for link in clogged]}
         details = {"links": by_link(measured), "checksum_errors": checksum_errors, **hidden}
         errors = [
-            f"{link.words} {error}"
+            f"{link.label} {error}"
             for link in open_links
             if (error := unproven(measured[link], self._active[fault][link], wanted[link]))
         ]
@@ -152,14 +152,14 @@ class ShellPackets:
             after = response.pop("kernel", {})
             return response | {"kernel": {count: after[count] - before.get(count, after[count]) for count in after}}
 
-    def _peers(self, name: str) -> dict[str, Hindrance]:
+    def _peers(self, name: str) -> dict[str, Impairment]:
         """Return the total impairment of each link to this node, by source."""
         links = {link for fault in self._lasting() for link in self._active[fault]}
         return {source: self._on(Link(source, name)) for source in _sources(links, name)}
 
-    def _on(self, link: Link) -> Hindrance:
+    def _on(self, link: Link) -> Impairment:
         """Return a link's total impairment."""
-        return together(self._active[fault][link] for fault in self._lasting() if link in self._active[fault])
+        return combine(self._active[fault][link] for fault in self._lasting() if link in self._active[fault])
 
     def _lasting(self) -> list[str]:
         """Return the active faults that are not being healed."""
@@ -169,7 +169,7 @@ class ShellPackets:
         """Run an action on each node that receives packets affected by the fault."""
         targets = sorted({link.target for link in self._active.get(fault, {})})
         response = await on_each(self._world, {target: action(target) for target in targets}, name=name)
-        return Evidence(effective=response.effective, details={"nodes": response.details}, trouble=response.trouble)
+        return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
 
     # Proof
 
@@ -183,8 +183,8 @@ class ShellPackets:
             if "round_trip_ms" in measured:
                 self._baseline_ms[link] = measured["round_trip_ms"][0]
 
-    async def _measure(self, wanted: Mapping[Link, Hindrance], total: Mapping[Link, Hindrance]) -> dict[Link, Seen]:
-        """Ping all links concurrently, looking for the `wanted` effects. Raises Trouble, ControlError."""
+    async def _measure(self, wanted: Mapping[Link, Impairment], total: Mapping[Link, Impairment]) -> dict[Link, Seen]:
+        """Ping all links concurrently, looking for the `wanted` effects. Raises FaultError, ControlError."""
         targets: dict[str, dict[str, Both]] = {}
         for link in sorted(wanted):
             targets.setdefault(link.source, {})[link.target] = wanted[link], total[link]
@@ -227,7 +227,7 @@ class ShellPackets:
         measured = await self._measure(free, free)
         slow = [link for link in listed if not measured[link]["shown"] or self._slower(link, measured[link])]
         cut = await self._cut(slow)
-        return measured, [f"{link.words} is not as before: {measured[link]}" for link in slow if link not in cut]
+        return measured, [f"{link.label} is not as before: {measured[link]}" for link in slow if link not in cut]
 
     def _slower(self, link: Link, measured: Seen) -> bool:
         baseline_ms = self._baseline_ms.get(link)
@@ -242,7 +242,7 @@ def _sources(links: Iterable[Link], target: str) -> list[str]:
     return sorted(link.source for link in links if link.target == target)
 
 
-def unproven(measured: Seen, wanted: Hindrance, total: Hindrance) -> str | None:
+def unproven(measured: Seen, wanted: Impairment, total: Impairment) -> str | None:
     """Describe an expected effect that the measurement does not show, or return None."""
     if not measured["shown"]:
         return f"did not show {', '.join(wanted.as_dict())}: {measured}"

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftstorm.harness.node import Node
+from raftstorm.harness.shell.execution import run, script
 from raftstorm.harness.shell.probe_ports import USUAL, ProbePorts
-from raftstorm.harness.shell.shell import run, script
 
 SILENT: Final = "silent"
 """No answer within the time: the only outcome that proves a cut."""
@@ -65,7 +65,7 @@ def address(node: Node) -> tuple[str, int]:
 async def probe(
     source: Node, targets: Mapping[str, Node], *, timeout_s: float, ports: ProbePorts = USUAL
 ) -> dict[str, str]:
-    """Return "open", "refused", "silent" or an errno name for each target. Raises Trouble, ControlError."""
+    """Return "open", "refused", "silent" or an errno name for each target. Raises FaultError, ControlError."""
     words = [",".join(map(str, (name, *address(node)))) for name, node in targets.items()]
     output = await run(source, script(source, _SCRIPT, str(timeout_s), *map(str, ports), *words))
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
-from raftstorm.harness.on_nodes.hindrance import FIRST_PROBE_PORT
+from raftstorm.harness.on_nodes.impairment import FIRST_PROBE_PORT
 
 ALL: Final = 1 << 16
 LEAST: Final = 512

@@ -7,9 +7,9 @@ from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
-from raftstorm.harness.shell.inspect import GONE, STOPPED, process_state, signal, starved_s
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, on_each
+from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state, signal, starved_s
 from raftstorm.harness.shell.server import node_pid, start_node
-from raftstorm.harness.shell.shell import Details, Trouble, by_name, on_each
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
@@ -48,7 +48,7 @@ class ShellProcesses:
         pid = await self._pid(node)
         state = await signal(node, pid, "KILL", "''|Z|X")
         if state != GONE:
-            raise Trouble(f"{node.name}: process {pid} survived SIGKILL in state {state}")
+            raise FaultError(f"{node.name}: process {pid} survived SIGKILL in state {state}")
         return {"pid": pid, "state": state}
 
     async def _start(self, node: Node) -> Details:
@@ -66,37 +66,37 @@ class ShellProcesses:
         deadline_ns = self._world.now() + int(deadline_s * 1e9)
         while await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
             if await process_state(node, pid) == GONE:
-                raise Trouble(f"{node.name}: the server process {pid} ended by itself; its log says why")
+                raise FaultError(f"{node.name}: the server process {pid} ended by itself; its log says why")
             late_ns = self._world.now() - deadline_ns
             if late_ns > 0 and late_ns > await starved_s(node, pid) * 1e9:
-                raise Trouble(f"{node.name}: process {pid} has not answered for {deadline_s:g} s")
+                raise FaultError(f"{node.name}: process {pid} has not answered for {deadline_s:g} s")
             await self._world.sleep(ASK_AGAIN_S)
 
     async def _pause(self, node: Node) -> Details:
         pid = await self._pid(node)
         state = await signal(node, pid, "STOP", STOPPED)
         if state != STOPPED:
-            raise Trouble(f"{node.name}: process {pid} is in state {state} after SIGSTOP")
+            raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGSTOP")
         return {"pid": pid, "state": state}
 
     async def _resume(self, node: Node) -> Details:
         pid = await self._pid(node)
         state = await signal(node, pid, "CONT", "[!T]")
         if state in (STOPPED, GONE):
-            raise Trouble(f"{node.name}: process {pid} is in state {state} after SIGCONT")
+            raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGCONT")
         return {"pid": pid, "state": state}
 
     async def _verify(self, node: Node) -> Details:
         pid = await self._pid(node)
         state = await process_state(node, pid)
         if state in (STOPPED, GONE):
-            raise Trouble(f"{node.name}: process {pid} is in state {state}")
+            raise FaultError(f"{node.name}: process {pid} is in state {state}")
         if await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
-            raise Trouble(f"{node.name}: process {pid} does not answer")
+            raise FaultError(f"{node.name}: process {pid} does not answer")
         return {"pid": pid, "state": state}
 
     async def _pid(self, node: Node) -> int:
         pid = await node_pid(self._system, node)
         if pid is None:
-            raise Trouble(f"{node.name}: no server process is running")
+            raise FaultError(f"{node.name}: no server process is running")
         return pid

@@ -7,10 +7,10 @@ import shlex
 from collections.abc import Mapping
 from typing import Any, Final
 
-from raftstorm.harness.control.receiving import receiving
+from raftstorm.harness.control.atomic_write import receiving
 from raftstorm.harness.node import Node
 from raftstorm.harness.on_nodes.archive import archive
-from raftstorm.harness.shell.shell import run
+from raftstorm.harness.shell.execution import run
 
 TIMEOUT_S: Final = 30.0
 """A generous timeout for a remote program."""

@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER
+from raftstorm.harness.shell.execution import Details, FaultError, run
 from raftstorm.harness.shell.firewall import QUEUES, Chains, our_chains, queue_rules
 from raftstorm.harness.shell.probe import address
 from raftstorm.harness.shell.probe_ports import ProbePorts
 from raftstorm.harness.shell.program import call
-from raftstorm.harness.shell.shell import Details, Trouble, run
 
 PROGRAM: Final = "packets"
 _ATTEMPT: Final = "try"
@@ -46,53 +46,53 @@ class Queueing:
         return self._chains.probes
 
     async def attempt(self, name: str) -> Details:
-        """Test NFQUEUE support on a node, using an unused address. Raises Trouble, ControlError."""
-        chain, impairments = self._chains.of(_ATTEMPT), {NOBODY: Hindrance(loss=1.0).as_dict()}
+        """Test NFQUEUE support on a node, using an unused address. Raises FaultError, ControlError."""
+        chain, impairments = self._chains.of(_ATTEMPT), {NOBODY: Impairment(loss=1.0).as_dict()}
         try:
             await self._call(self._nodes[name], impairments, after=self._queueing(_ATTEMPT, [NOBODY]))
         finally:
             await self._call(self._nodes[name], {}, before=f"{{ {QUEUES.removal(chain)}; }}")
         return {}
 
-    async def put(self, name: str, fault: str, peers: Iterable[str], all_peers: Mapping[str, Hindrance]) -> Details:
-        """Queue packets from `peers`, and apply the total impairments `all_peers`. Raises Trouble, ControlError."""
+    async def put(self, name: str, fault: str, peers: Iterable[str], all_peers: Mapping[str, Impairment]) -> Details:
+        """Queue packets from `peers`, and apply the total impairments `all_peers`. Raises FaultError, ControlError."""
         node, sources = self._nodes[name], [self._address(peer) for peer in peers]
         response, _ = await self._impair(node, all_peers, after=self._queueing(fault, sources))
         return {"kernel": response["kernel"]}
 
-    async def take(self, name: str, fault: str, left: Mapping[str, Hindrance]) -> Details:
-        """Remove a fault's rules, keeping the impairments in `left`. Raises Trouble, ControlError."""
+    async def take(self, name: str, fault: str, left: Mapping[str, Impairment]) -> Details:
+        """Remove a fault's rules, keeping the impairments in `left`. Raises FaultError, ControlError."""
         node = self._nodes[name]
         chain, after = self._chains.of(fault), f"{QUEUES.listing} && {_LIST_QUEUES}"
         response, listing = await self._impair(node, left, before=f"{{ {QUEUES.removal(chain)}; }}", after=after)
         rules, queues = self._listed(listing), self._queued(listing)
         if chain in rules:
-            raise Trouble(f"{name} still has the rules of {fault}")
+            raise FaultError(f"{name} still has the rules of {fault}")
         if not left and queues:
-            raise Trouble(f"{name}: the packet agent did not exit")
+            raise FaultError(f"{name}: the packet agent did not exit")
         return response | {"rules_left": rules, "agent": "runs" if queues else "gone"}
 
     async def intact(self, name: str, fault: str) -> Details:
-        """Raise Trouble if the fault's rules or the agent have disappeared."""
+        """Raise FaultError if the fault's rules or the agent have disappeared."""
         node = self._nodes[name]
         listing = await run(node, f"{QUEUES.listing}; {_LIST_QUEUES}; tail -n 1 {_socket(node)}.log 2>/dev/null; true")
         if not self._queued(listing):
-            raise Trouble(
+            raise FaultError(
                 f"{name}: the packet agent exited unexpectedly, which ended the fault: "
                 + (listing.strip().splitlines() or ["its log is empty"])[-1]
             )
         if self._chains.of(fault) not in self._listed(listing):
-            raise Trouble(f"{name} has lost the rules of {fault}")
+            raise FaultError(f"{name} has lost the rules of {fault}")
         return {"agent": "runs"}
 
     async def leftovers(self, name: str) -> list[str]:
-        """Describe the rules and agents left on a node. Raises Trouble, ControlError."""
+        """Describe the rules and agents left on a node. Raises FaultError, ControlError."""
         listing = await run(self._nodes[name], f"{QUEUES.listing} && {_LIST_QUEUES}")
         chains = self._listed(listing)
         found = [f"{name} still has the rules {', '.join(chains)}"] if chains else []
         return found + ([f"{name}: a packet agent is still running"] if self._queued(listing) else [])
 
-    async def _impair(self, node: Node, peers: Mapping[str, Hindrance], **around: str) -> tuple[dict[str, Any], str]:
+    async def _impair(self, node: Node, peers: Mapping[str, Impairment], **around: str) -> tuple[dict[str, Any], str]:
         impairments = {self._address(peer): impairment.as_dict() for peer, impairment in peers.items()}
         response, rest = await self._call(node, impairments, **around)
         names = {self._address(name): name for name in self._nodes}

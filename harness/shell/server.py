@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.harness.errors import ControlError, ServerEnded
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.layout import Layout
 from raftstorm.harness.system import System
 
@@ -107,5 +107,5 @@ async def do(node: Node, doing: str, command: str, data: bytes = b"") -> str:
     return result.stdout
 
 
-def last_words(result: Finished) -> str:
+def last_words(result: CommandResult) -> str:
     return " / ".join(result.stderr.split("\n")).strip(" /") or f"exit code {result.exit_code}, no output."

@@ -11,8 +11,8 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.checkers.raft_invariants import APPLICATION
-from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Link, Stored
-from raftstorm.harness.on_nodes.hindrance import Hindrance, together
+from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind, Link
+from raftstorm.harness.on_nodes.impairment import Impairment, combine
 from raftstorm.harness.shell.corruption import patterns, too_many
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Damage
@@ -43,7 +43,7 @@ def capabilities(cluster: SimulatedCluster) -> Capabilities:
 
 def _evidence(details: Mapping[str, Any], problems: Iterable[str] = ()) -> Evidence:
     listed = list(problems)
-    return Evidence(effective=not listed, details=dict(details), trouble="; ".join(listed) or None)
+    return Evidence(effective=not listed, details=dict(details), reason="; ".join(listed) or None)
 
 
 @dataclass
@@ -75,7 +75,7 @@ class SimulatedNetwork:
     def _describe(self, links: Iterable[Link]) -> dict[str, Any]:
         network = self.cluster.network
         return {
-            link.words: "open" if network.hears(*link) else f"silent, {dropped} dropped so far"
+            link.label: "open" if network.hears(*link) else f"silent, {dropped} dropped so far"
             for link in links
             for dropped in (network.dropped.get(link, 0),)
         }
@@ -159,28 +159,28 @@ class SimulatedClocks(_MachineFaults):
 @dataclass
 class SimulatedPackets:
     cluster: SimulatedCluster
-    _active: dict[str, tuple[list[Link], Hindrance]] = field(default_factory=dict)
+    _active: dict[str, tuple[list[Link], Impairment]] = field(default_factory=dict)
 
-    async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
+    async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         listed = sorted(links)
-        self._active[fault] = (listed, hindrance)
+        self._active[fault] = (listed, impairment)
         for link in listed:
-            if hindrance.clogged:
+            if impairment.clogged:
                 self.cluster.network.clog(link)
         self._apply_impairments(listed)
-        return _evidence({link.words: self._describe(link) for link in listed})
+        return _evidence({link.label: self._describe(link) for link in listed})
 
-    async def holds(self, fault: str) -> Evidence:
+    async def verify_active(self, fault: str) -> Evidence:
         links, _ = self._active[fault]
-        return _evidence({link.words: self._describe(link) for link in links})
+        return _evidence({link.label: self._describe(link) for link in links})
 
-    async def calm(self, fault: str) -> Evidence:
-        links, hindrance = self._active.pop(fault, ([], Hindrance()))
+    async def heal(self, fault: str) -> Evidence:
+        links, hindrance = self._active.pop(fault, ([], Impairment()))
         for link in links:
             if hindrance.clogged:
                 self.cluster.network.unclog(link)
         self._apply_impairments(links)
-        return _evidence({link.words: self._describe(link) for link in links})
+        return _evidence({link.label: self._describe(link) for link in links})
 
     async def verify_healed(self) -> Evidence:
         impaired = self.cluster.network.disturbed
@@ -189,7 +189,7 @@ class SimulatedPackets:
     def _apply_impairments(self, links: Iterable[Link]) -> None:
         for link in links:
             hindrances = (hindrance for others, hindrance in self._active.values() if link in others)
-            self.cluster.network.hinder(link, together(one for one in hindrances if not one.clogged))
+            self.cluster.network.hinder(link, combine(one for one in hindrances if not one.clogged))
 
     def _describe(self, link: Link) -> dict[str, Any]:
         way = self.cluster.network.direction(*link)
@@ -242,18 +242,20 @@ class SimulatedDisks(_MachineFaults):
                 details[machine.name]["starts"] = machine.start()
         return _evidence(details)
 
-    async def harm(self, names: Collection[str], harm: Harm, stored: Stored | None = None) -> Evidence:
+    async def corrupt(
+        self, names: Collection[str], corruption: Corruption, file_kind: FileKind | None = None
+    ) -> Evidence:
         details: dict[str, Any] = {}
         problems: list[str] = []
         if APPLICATION not in self.cluster.implementation.features:
             return _evidence({}, ["an external node has no files of its own to corrupt"])
-        among = patterns(SimulatedSystem(self.cluster), stored)
+        among = patterns(SimulatedSystem(self.cluster), file_kind)
         if trouble := too_many({*self._damages, *names}, self.cluster.machines):
             return _evidence({}, [trouble])
         for machine in self._machines(names):
             if machine.runs:
                 machine.kill()
-            damage = machine.disk.harm(harm, self._rng, among)
+            damage = machine.disk.harm(corruption, self._rng, among)
             if damage is None:
                 problems.append(f"{machine.name}: there is no file that could be damaged that way")
                 continue
@@ -262,10 +264,10 @@ class SimulatedDisks(_MachineFaults):
             starts = machine.start()
             details[machine.name] = {"file": damage.file, "byte": damage.byte, "starts": starts}
             if starts:
-                machine.say(f"CRITICAL storage: started from a disk that was harmed ({harm}): {damage.file}")
+                machine.say(f"CRITICAL storage: started from a disk that was harmed ({corruption}): {damage.file}")
         return _evidence(details, problems)
 
-    async def mend(self, names: Collection[str]) -> Evidence:
+    async def repair(self, names: Collection[str]) -> Evidence:
         for machine in self._machines(names):
             machine.speed = machine.usual_speed
             machine.disk.failing.clear()

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.node import Control, Finished, Node
+from raftstorm.harness.node import CommandResult, Control, Node
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.interface import (
     LEADER,
@@ -45,7 +45,7 @@ _decode: Final = msgspec.json.Decoder().decode
 class NoShell(Control):
     """A simulated machine has no shell."""
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         raise ControlError("a simulated machine runs no commands")
 
     async def read_file(self, path: str) -> bytes:

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final
 
-from raftstorm.harness.node.capabilities import DiskFailure, Harm
-from raftstorm.harness.shell.corruption import ANY, Durable, draw_wound
+from raftstorm.harness.node.capabilities import Corruption, DiskFailure
+from raftstorm.harness.shell.corruption import ANY, SyncedFile, choose_damage
 
 SECTOR_BYTES: Final = 512
 
@@ -44,7 +44,7 @@ class Damage:
     file: str
     byte: int
     lost: bytes
-    harm: Harm
+    harm: Corruption
 
 
 class DiskError(OSError):
@@ -190,10 +190,10 @@ class Disk:
 
     # Corruption
 
-    def harm(self, harm: Harm, rng: Random, among: Sequence[str] = ANY) -> Damage | None:
+    def harm(self, harm: Corruption, rng: Random, among: Sequence[str] = ANY) -> Damage | None:
         """Corrupts a durable file that matches a pattern in `among`. Returns None if no file is suitable."""
-        files = [Durable(name, file.durable, file.settled) for name, file in self._files.items()]
-        target = draw_wound(files, harm, rng, among)
+        files = [SyncedFile(name, file.durable, file.settled) for name, file in self._files.items()]
+        target = choose_damage(files, harm, rng, among)
         if target is None:
             return None
         name, byte, bit = target
@@ -201,21 +201,21 @@ class Disk:
 
     def _flip(self, name: str, byte: int, bit: int) -> Damage:
         data = self._files[name].data
-        damage = Damage(name, byte, bytes(data[byte : byte + 1]), Harm.BIT_FLIP)
+        damage = Damage(name, byte, bytes(data[byte : byte + 1]), Corruption.BIT_FLIP)
         data[byte] ^= 1 << bit
         return damage
 
     def _cut_short(self, name: str, byte: int) -> Damage:
         data = self._files[name].data
         self._files[name] = _File.fully_synced(data[:byte])
-        return Damage(name, byte, bytes(data[byte:]), Harm.TRUNCATION)
+        return Damage(name, byte, bytes(data[byte:]), Corruption.TRUNCATION)
 
     def repair(self, damage: Damage) -> None:
         """Undoes the damage, if the file still exists."""
         file = self._files.get(damage.file)
         if file is None:
             return
-        if damage.harm is Harm.BIT_FLIP and damage.byte < len(file.data):
+        if damage.harm is Corruption.BIT_FLIP and damage.byte < len(file.data):
             file.data[damage.byte : damage.byte + 1] = damage.lost
-        elif damage.harm is Harm.TRUNCATION and damage.byte == len(file.data):
+        elif damage.harm is Corruption.TRUNCATION and damage.byte == len(file.data):
             self._files[damage.file] = _File.fully_synced(file.data + damage.lost)

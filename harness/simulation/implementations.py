@@ -10,7 +10,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.disk import HARMS
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.membership import HAND_OVER
-from raftstorm.harness.nemesis.some_variants import SomeVariants
+from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.interface import Implementation
@@ -36,7 +36,7 @@ def supported_kinds(kinds: Mapping[str, FaultKind], features: Set[str]) -> dict[
         if len(variants) == len(kind.variants):
             supported[name] = kind
         elif variants:
-            supported[name] = SomeVariants(kind, variants)
+            supported[name] = VariantSubset(kind, variants)
     return supported
 
 

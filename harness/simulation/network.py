@@ -12,7 +12,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance
+from raftstorm.harness.on_nodes.impairment import FREE, Impairment
 from raftstorm.harness.simulation.interface import (
     MessageCodec,
 )
@@ -48,7 +48,7 @@ class _Direction:
     """The time (ns) at which a rate-limited link finishes its backlog."""
     cuts: int = 0
     clogs: int = 0
-    hindrance: Hindrance = FREE
+    hindrance: Impairment = FREE
     held: list[tuple[int, bytes]] = field(default_factory=list)
     """Messages that wait while it is clogged."""
 
@@ -166,7 +166,7 @@ class Network:
             for number, data in held:
                 self._schedule(direction, *link, number, data, self._normal_delay())
 
-    def hinder(self, link: Link, hindrance: Hindrance) -> None:
+    def hinder(self, link: Link, hindrance: Impairment) -> None:
         """Sets the link's impairment. Clogging is set separately, by `clog`."""
         self.direction(*link).hindrance = hindrance
 

@@ -12,7 +12,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.some_variants import SomeVariants
+from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.simulation.bundled.implementation import node_settings
 from raftstorm.harness.simulation.interface import (
@@ -42,7 +42,7 @@ def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
         for name, kind in kinds.items()
     }
     return {
-        name: kind if len(names[name]) == len(kind.variants) else SomeVariants(kind, names[name])
+        name: kind if len(names[name]) == len(kind.variants) else VariantSubset(kind, names[name])
         for name, kind in kinds.items()
     }
 
@@ -50,12 +50,12 @@ def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
 def some_kinds(rng: Random, kinds: Mapping[str, FaultKind], theme: Theme | None = None) -> dict[str, FaultKind]:
     """Picks a non-empty subset of the kinds and of their variants, or those that the theme names."""
     if theme is not None:
-        return {name: SomeVariants(kinds[name], variants) for name, variants in sorted(theme.variants.items())}
+        return {name: VariantSubset(kinds[name], variants) for name, variants in sorted(theme.variants.items())}
     names = sorted(kinds)
     chosen = [name for name in names if rng.random() < KIND_SHARE]
     if not chosen and names:
         chosen = [rng.choice(names)]
-    return {name: SomeVariants(kinds[name], _some_variants(rng, kinds[name])) for name in chosen}
+    return {name: VariantSubset(kinds[name], _some_variants(rng, kinds[name])) for name in chosen}
 
 
 def _some_variants(rng: Random, kind: FaultKind) -> tuple[str, ...]:

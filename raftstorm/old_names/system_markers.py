@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
-from raftstorm.harness.cluster import Stored
 from raftstorm.harness.cluster.local.relay.connection import LINUX_GIVES_UP_S
+from raftstorm.harness.node.capabilities import FileKind
 from raftstorm.harness.system import Program, System, traits
 
 
@@ -31,7 +31,7 @@ class DeliversAgain(Protocol):
 @runtime_checkable
 class NamesFiles(Protocol):
     @property
-    def files(self) -> Mapping[Stored, str]: ...
+    def files(self) -> Mapping[FileKind, str]: ...
 
 
 @runtime_checkable

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cluster.docker.image.build import _build_lock
-from raftstorm.harness.cluster.own_folder import own_folder
+from raftstorm.harness.cluster.private_directory import own_folder
 from raftstorm.harness.errors import CannotRun
 
 

@@ -37,7 +37,7 @@ DOCUMENTED = """
     checkers.invariants checkers.consistency checkers.objects:ObjectLinearizability harness.base_system harness.client
     harness.cluster harness.errors harness.generator harness.line_session harness.session harness.system
     harness.workload harness.world harness.world.http harness.shell.server:start_server harness.nemesis.commands
-    harness.nemesis.fault harness.nemesis.exact harness.nemesis.shell_fault harness.cluster.local.patience:GivesUp
+    harness.nemesis.fault harness.nemesis.details harness.nemesis.shell_fault harness.cluster.local.patience:GivesUp
     workloads.objects workloads.promises
 """
 """The modules and names that the manual presents to programs and plug-ins."""

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.session import Number
 from raftstorm.harness.system import Answer, Bug, Definite, Indefinite, Refused, Status
 from raftstorm.harness.systems.raft.client import Numbered
@@ -26,7 +26,7 @@ PORT = 8000
 
 
 class NoControl:
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         raise AssertionError("nobody controls a node in memory")
 
     async def read_file(self, path: str) -> bytes:

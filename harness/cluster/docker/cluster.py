@@ -20,6 +20,7 @@ import docker.errors
 import paramiko
 from docker.types import Mount
 
+from raftstorm.harness.cluster.awaiting import all_of, in_thread
 from raftstorm.harness.cluster.cleanup import remove_run
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.engine import KEEP_LABEL, NODE_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
@@ -27,9 +28,8 @@ from raftstorm.harness.cluster.docker.fuse import DEVICE
 from raftstorm.harness.cluster.docker.image import require
 from raftstorm.harness.cluster.docker.limits import ContainerLimits
 from raftstorm.harness.cluster.docker.podman import limit, name_and_version
-from raftstorm.harness.cluster.docker.published import LOOPBACK, at, check_reached, port_of, published_at
+from raftstorm.harness.cluster.docker.published_ports import LOOPBACK, at, check_reached, port_of, published_at
 from raftstorm.harness.cluster.owner import owner
-from raftstorm.harness.cluster.together import all_of, in_thread
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.control.ssh import Endpoint, SshControl
 from raftstorm.harness.errors import CannotRun, ControlError

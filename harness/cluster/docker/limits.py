@@ -17,10 +17,10 @@ import msgspec
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Processes
-from raftstorm.harness.on_nodes import hunger
-from raftstorm.harness.shell.inspect import GONE, process_state, state_command, state_letter
+from raftstorm.harness.on_nodes import memory_hog
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, on_each, run
+from raftstorm.harness.shell.process_state import GONE, process_state, state_command, state_letter
 from raftstorm.harness.shell.program import TIMEOUT_S
-from raftstorm.harness.shell.shell import Details, Trouble, by_name, on_each, run
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
@@ -35,7 +35,7 @@ HEADROOM_BYTES: Final = 8 << 20
 SEEN_S: Final = 3.0
 """How long the effect of a limit may take to show."""
 LOOK_AGAIN_S: Final = 0.05
-_MEMORY_HOG: Final = Path(hunger.__file__).read_bytes()
+_MEMORY_HOG: Final = Path(memory_hog.__file__).read_bytes()
 
 _READ_CGROUP: Final = """\
 c=/sys/fs/cgroup
@@ -107,7 +107,7 @@ class ContainerLimits:
             return lifted
         up = await self._processes.restart(names)
         details = {name: {**lifted.details[name], **up.details[name]} for name in lifted.details}
-        return Evidence(effective=up.effective, details=details, trouble=up.trouble)
+        return Evidence(effective=up.effective, details=details, reason=up.reason)
 
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
@@ -120,14 +120,14 @@ class ContainerLimits:
         await self._set(node, cpu_period=PERIOD_US, cpu_quota=max(int(share * PERIOD_US), 1000))
         now = await self._wait_for(node, lambda now: now.quota_us is not None and now.throttled > before.throttled)
         if now is None:
-            raise Trouble(f"{node.name}: it has not used up its share of {share:g} of a processor for {SEEN_S:g} s")
+            raise FaultError(f"{node.name}: it has not used up its share of {share:g} of a processor for {SEEN_S:g} s")
         return {"quota_us": now.quota_us, "throttled": now.throttled - before.throttled}
 
     async def _unlimit_cpu(self, node: Node) -> Details:
         await self._set(node, cpu_quota=NONE)
         now = await group(node)
         if now.quota_us is not None:
-            raise Trouble(f"{node.name}: it still has only {now.quota_us} us of each {PERIOD_US}")
+            raise FaultError(f"{node.name}: it still has only {now.quota_us} us of each {PERIOD_US}")
         return {"quota_us": None, "throttled": now.throttled}
 
     async def _limit_memory(self, node: Node) -> Details:
@@ -136,7 +136,7 @@ class ContainerLimits:
         )
         pid, before = found["pid"], found["group"]
         if pid is None:
-            raise Trouble(f"{node.name}: no server process is running")
+            raise FaultError(f"{node.name}: no server process is running")
         limit = before.used_bytes + HEADROOM_BYTES
         await self._set(node, mem_limit=limit, memswap_limit=limit)
         now, state, hog_output = await _exhaust_memory(node, pid, limit)
@@ -145,7 +145,9 @@ class ContainerLimits:
             await self._world.sleep(LOOK_AGAIN_S)
             now, state = await group(node), await process_state(node, pid)
         if not proven:
-            raise Trouble(f"{node.name}: process {pid} is in state {state} though all memory was taken ({hog_output})")
+            raise FaultError(
+                f"{node.name}: process {pid} is in state {state} though all memory was taken ({hog_output})"
+            )
         return {"pid": pid, "state": state, "limit_bytes": now.limit_bytes, "oom_kills": now.oom_kills}
 
     async def _unlimit_memory(self, node: Node) -> Details:
@@ -155,13 +157,13 @@ class ContainerLimits:
         await self._set(node, mem_limit=machine_bytes, memswap_limit=2 * machine_bytes)
         now = await group(node)
         if now.memory_limited:
-            raise Trouble(f"{node.name}: its memory is still limited to {now.limit_bytes} bytes")
+            raise FaultError(f"{node.name}: its memory is still limited to {now.limit_bytes} bytes")
         return {"limit_bytes": now.limit_bytes}
 
     async def _verify(self, node: Node) -> Details:
         now = await group(node)
         if now.quota_us is not None or now.memory_limited:
-            raise Trouble(
+            raise FaultError(
                 f"{node.name}: it is still limited ({now.quota_us} us of {PERIOD_US}, {now.limit_bytes} bytes)"
             )
         return {"quota_us": None, "limit_bytes": now.limit_bytes}
@@ -170,7 +172,7 @@ class ContainerLimits:
         try:
             await self._update(node, **limits)
         except CannotRun as error:
-            raise Trouble(f"{node.name}: {error}") from error
+            raise FaultError(f"{node.name}: {error}") from error
 
     async def _wait_for(self, node: Node, predicate: Callable[[Group], bool]) -> Group | None:
         """Poll the cgroup until it satisfies the predicate. Return None on timeout."""
@@ -195,7 +197,7 @@ async def _exhaust_memory(node: Node, pid: int, limit_bytes: int) -> tuple[Group
 
 
 async def group(node: Node) -> Group:
-    """Read a node's cgroup. Raises Trouble, ControlError."""
+    """Read a node's cgroup. Raises FaultError, ControlError."""
     return parsed(await run(node, _READ_CGROUP))
 
 

@@ -8,13 +8,13 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.cluster.together import all_of
+from raftstorm.harness.cluster.awaiting import all_of
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes import sockets
 from raftstorm.harness.shell.bypass import direct_connections
+from raftstorm.harness.shell.execution import run, script
 from raftstorm.harness.shell.probe import address
-from raftstorm.harness.shell.shell import run, script
 
 _SOURCE: Final = Path(sockets.__file__).read_text("utf-8")
 

@@ -18,15 +18,15 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.cluster import owner
-from raftstorm.harness.cluster.hosts import on_host
+from raftstorm.harness.cluster.hosts import remote_helper
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.shell.firewall import PREFIX
 from raftstorm.harness.shell.server import last_words
 
-MARK: Final = on_host.MARK
+MARK: Final = remote_helper.MARK
 """The variable with the run's folder, in the environment of every server process of a run."""
-_SOURCE: Final = Path(on_host.__file__).read_bytes()
+_SOURCE: Final = Path(remote_helper.__file__).read_bytes()
 _TIMEOUT_S: Final = 60.0
 _MARK_DIGITS: Final = 6
 

@@ -11,9 +11,9 @@ import asyncio
 from dataclasses import dataclass, field
 
 from raftstorm.harness.cluster.hosts.claim import held, read_claim, release
-from raftstorm.harness.cluster.hosts.examine import base_of, look
+from raftstorm.harness.cluster.hosts.connections import HostConnections
 from raftstorm.harness.cluster.hosts.inventory import Host, Inventory
-from raftstorm.harness.cluster.hosts.lines import Lines
+from raftstorm.harness.cluster.hosts.preflight import base_of, look
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun
 
@@ -33,7 +33,7 @@ def clean_hosts(inventory: Inventory, *, force: bool = False) -> CleanedHosts:
 
 
 async def _clean(inventory: Inventory, force: bool) -> CleanedHosts:
-    connections, cleaned = Lines(inventory.hosts), CleanedHosts()
+    connections, cleaned = HostConnections(inventory.hosts), CleanedHosts()
     try:
         await asyncio.gather(
             *(_clean_host(connections.controls[host.name], host, force, cleaned) for host in inventory.hosts)

@@ -14,16 +14,16 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
 
+from raftstorm.harness.cluster.awaiting import all_of, to_the_end
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.image.context import host_archive
 from raftstorm.harness.cluster.hosts import claim as claims
 from raftstorm.harness.cluster.hosts.bypass import FirewallBypassDetector
 from raftstorm.harness.cluster.hosts.chains import RunChains
 from raftstorm.harness.cluster.hosts.claim import MARK, Claim, new_claim, on, read_claim
-from raftstorm.harness.cluster.hosts.examine import QUEUES_TEST, USUALLY_GIVEN_OUT, base_of, check, look
+from raftstorm.harness.cluster.hosts.connections import HostConnections
 from raftstorm.harness.cluster.hosts.inventory import Host, Inventory
-from raftstorm.harness.cluster.hosts.lines import Lines
-from raftstorm.harness.cluster.together import all_of, to_the_end
+from raftstorm.harness.cluster.hosts.preflight import QUEUES_TEST, USUALLY_GIVEN_OUT, base_of, check, look
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.node import Address, Node
@@ -31,13 +31,13 @@ from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.node.layout import NO_PORTS, DeclaredPorts, Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.barrier import PacketFilter
+from raftstorm.harness.shell.execution import FaultError
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.packets import ShellPackets
 from raftstorm.harness.shell.probe import REACHED, probe
 from raftstorm.harness.shell.probe_ports import LEAST, USUAL, ProbePorts, free_ports
 from raftstorm.harness.shell.queueing import Queueing
 from raftstorm.harness.shell.server import do
-from raftstorm.harness.shell.shell import Trouble
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
@@ -88,7 +88,7 @@ class HostsCluster(Cluster):
         self._notify = say
         self._keep = keep
         self._clock_rates = clock_rates or {}
-        self._connections: Lines | None = None
+        self._connections: HostConnections | None = None
         self._sites: list[_HostState] = []
         self._nodes: tuple[Node, ...] = ()
         self._probes = USUAL
@@ -170,7 +170,7 @@ class HostsCluster(Cluster):
             await connections.close()
 
     async def _up(self) -> None:
-        self._connections = Lines(self._inventory.hosts)
+        self._connections = HostConnections(self._inventory.hosts)
         self._sites = [_HostState(host, self._connections.controls[host.name]) for host in self._inventory.hosts]
         await all_of([self._preflight(site) for site in self._sites])
         if "packets" in self._needs:
@@ -191,7 +191,7 @@ class HostsCluster(Cluster):
     async def _check_queues(self, site: _HostState) -> None:
         try:
             await self._queueing().attempt(site.host.name)
-        except Trouble as error:
+        except FaultError as error:
             raise CannotRun(
                 f"{site.words} cannot queue packets, which packet faults need ({error}): have its kernel load "
                 "xt_NFQUEUE and nfnetlink_queue, or name other kinds of fault with --nemesis."
@@ -325,7 +325,7 @@ async def _check_reaches(node: Node, nodes: Sequence[Node]) -> None:
     others = {other.name: other for other in nodes if other is not node}
     try:
         outcomes = await probe(node, others, timeout_s=REACH_S)
-    except Trouble as error:
+    except FaultError as error:
         raise ControlError(f"Could not find out which hosts {node.name} reaches: {error}.") from error
     for name, outcome in outcomes.items():
         if outcome not in REACHED:

@@ -12,20 +12,20 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from raftstorm.harness.cluster.awaiting import all_of
 from raftstorm.harness.cluster.cluster import Cluster
-from raftstorm.harness.cluster.demands import look_for, missing
 from raftstorm.harness.cluster.faketime import faketime_path
-from raftstorm.harness.cluster.local import folders, frail
+from raftstorm.harness.cluster.local import faulty_disk, run_directories
 from raftstorm.harness.cluster.local.disks import LocalDisks
-from raftstorm.harness.cluster.local.line import RelayLine, start_relay
-from raftstorm.harness.cluster.local.marks import NODE, RUN
 from raftstorm.harness.cluster.local.network import RelayBarrier, RelayBypassDetector
 from raftstorm.harness.cluster.local.packets import LocalPackets
 from raftstorm.harness.cluster.local.ports import HOST, Ports
 from raftstorm.harness.cluster.local.relay.commands import Begin, Patience, Seat
 from raftstorm.harness.cluster.local.relay.connection import LINUX_GIVES_UP_S
+from raftstorm.harness.cluster.local.relay_client import RelayClient, start_relay
 from raftstorm.harness.cluster.local.resets import LocalResets
-from raftstorm.harness.cluster.together import all_of
+from raftstorm.harness.cluster.local.run_processes import NODE, RUN
+from raftstorm.harness.cluster.prerequisites import look_for, missing
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Address, Node
@@ -71,7 +71,7 @@ class LocalCluster(Cluster):
         )
         self._folder: Path | None = None
         self._ports = Ports()
-        self._relay: RelayLine | None = None
+        self._relay: RelayClient | None = None
         self._nodes: tuple[Node, ...] = ()
 
     @property
@@ -121,7 +121,7 @@ class LocalCluster(Cluster):
         if relay is not None:
             await relay.end()
         if folder is not None:
-            await asyncio.to_thread(folders.remove, folder)
+            await asyncio.to_thread(run_directories.remove, folder)
 
     def leave(self) -> None:
         self._ports.close()
@@ -134,7 +134,7 @@ class LocalCluster(Cluster):
         return shlex.join([*prefix, "sh", "-c", command]) if prefix else command
 
     async def _up(self) -> None:
-        self._folder = folder = folders.claim(self._name, keep=self._keep)
+        self._folder = folder = run_directories.claim(self._name, keep=self._keep)
         source = shipped_source()
         layouts = {name: self._layout(folder, name, source) for name in self._node_names}
         configs = {name: self._relay_config(name, layout) for name, layout in layouts.items()}
@@ -174,8 +174,8 @@ class LocalCluster(Cluster):
         marks = {RUN: str(folder), NODE: name}
         if not self._faulty_disks:
             return LocalControl(name, marks)
-        environment = {**marks, **frail.environment(layout)}
-        return LocalControl(name, environment, await frail.put_in(LocalControl(name, environment), layout))
+        environment = {**marks, **faulty_disk.environment(layout)}
+        return LocalControl(name, environment, await faulty_disk.put_in(LocalControl(name, environment), layout))
 
     def _relay_config(self, name: str, layout: Layout) -> Seat:
         return Seat(

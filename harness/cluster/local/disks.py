@@ -11,9 +11,9 @@ from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import DiskFailure, Evidence
-from raftstorm.harness.shell.corruption import Durable, Wound
-from raftstorm.harness.shell.disks import HarmedDisks
-from raftstorm.harness.shell.shell import Details, Trouble, evidence
+from raftstorm.harness.shell.corruption import Damage, SyncedFile
+from raftstorm.harness.shell.disks import CorruptibleDisks
+from raftstorm.harness.shell.execution import Details, FaultError, evidence
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
@@ -44,13 +44,13 @@ class FileDamage:
             os.fsync(file.fileno())
 
 
-def durable_files(folder: Path) -> list[Durable]:
+def durable_files(folder: Path) -> list[SyncedFile]:
     """List the data files. Sync points are unknown, so the first half of a lone file counts as settled."""
     sizes = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*") if path.is_file()}
-    return [Durable(path, size, size // 2 if len(sizes) == 1 else 0) for path, size in sizes.items()]
+    return [SyncedFile(path, size, size // 2 if len(sizes) == 1 else 0) for path, size in sizes.items()]
 
 
-def damage(folder: Path, wound: Wound) -> FileDamage:
+def damage(folder: Path, wound: Damage) -> FileDamage:
     """Corrupt a file and return the record needed to undo it."""
     path = folder / wound.path
     lost = path.read_bytes()[wound.byte :]
@@ -73,7 +73,7 @@ def repair(change: FileDamage) -> bool:
     return untouched
 
 
-class LocalDisks(HarmedDisks):
+class LocalDisks(CorruptibleDisks):
     """The subset of `Disks` that works on a plain directory."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System) -> None:
@@ -90,10 +90,10 @@ class LocalDisks(HarmedDisks):
         damaged = {name: [change.path.name for change in damages] for name, damages in self._damages.items()}
         return evidence(damaged, [f"{name}: {', '.join(paths)} is damaged" for name, paths in damaged.items()])
 
-    async def _durable(self, node: Node) -> Sequence[Durable]:
+    async def _durable(self, node: Node) -> Sequence[SyncedFile]:
         return await asyncio.to_thread(durable_files, Path(node.layout.data))
 
-    async def _apply_damage(self, node: Node, wound: Wound) -> Details:
+    async def _apply_damage(self, node: Node, wound: Damage) -> Details:
         change = await asyncio.to_thread(damage, Path(node.layout.data), wound)
         self._damages.setdefault(node.name, []).append(change)
         return change.words()
@@ -106,7 +106,7 @@ class LocalDisks(HarmedDisks):
                 if await asyncio.to_thread(repair, damages[-1]):
                     repaired.append(damages[-1].path.name)
             except OSError as error:
-                raise Trouble(f"{node.name}: {damages[-1].path} could not be repaired: {error}") from error
+                raise FaultError(f"{node.name}: {damages[-1].path} could not be repaired: {error}") from error
             damages.pop()
         self._damages.pop(node.name, None)
         return {"repaired": repaired}

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from raftstorm.harness.cluster.local.line import RelayLine
 from raftstorm.harness.cluster.local.probe import probe
 from raftstorm.harness.cluster.local.relay.commands import Cut, Heal, Look
+from raftstorm.harness.cluster.local.relay_client import RelayClient
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.sockets import LISTEN, TIME_WAIT, UNCONNECTED, Socket, list_sockets
@@ -20,7 +20,7 @@ class RelayBarrier:
     counted = "held_up"
     """The evidence key for the sum of held bytes and connection attempts."""
 
-    def __init__(self, relay: RelayLine, probe_addresses: Mapping[str, str]) -> None:
+    def __init__(self, relay: RelayClient, probe_addresses: Mapping[str, str]) -> None:
         self._relay = relay
         self._probe_addresses = probe_addresses
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.harness.cluster.local.line import RelayLine
 from raftstorm.harness.cluster.local.probe import measure
 from raftstorm.harness.cluster.local.relay.commands import Calm, Look, PathState, Slow
+from raftstorm.harness.cluster.local.relay_client import RelayClient
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
-from raftstorm.harness.on_nodes.hindrance import FREE, Hindrance, together
+from raftstorm.harness.on_nodes.impairment import FREE, Impairment, combine
+from raftstorm.harness.shell.execution import FaultError, by_name, evidence
 from raftstorm.harness.shell.network import by_link
-from raftstorm.harness.shell.shell import Trouble, by_name, evidence
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
@@ -34,25 +34,25 @@ PROOFS: Final = 3
 
 class LocalPackets:
     def __init__(
-        self, world: World, nodes: Sequence[Node], relay: RelayLine, measuring_addresses: Mapping[str, str]
+        self, world: World, nodes: Sequence[Node], relay: RelayClient, measuring_addresses: Mapping[str, str]
     ) -> None:
         self._world = world
         self._nodes = by_name(nodes)
         self._relay = relay
         self._addresses = measuring_addresses
 
-    async def disturb(self, fault: str, links: Collection[Link], hindrance: Hindrance) -> Evidence:
-        unsupported = [name for name in CANNOT if getattr(hindrance, name)]
+    async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
+        unsupported = [name for name in CANNOT if getattr(impairment, name)]
         if unsupported:
             return evidence({}, [f"local links carry streams of bytes: they have no {' and '.join(unsupported)}"])
-        await self._relay.tell(Slow(fault, sorted(links), hindrance))
+        await self._relay.tell(Slow(fault, sorted(links), impairment))
         return await self._verify(links)
 
-    async def holds(self, fault: str) -> Evidence:
+    async def verify_active(self, fault: str) -> Evidence:
         states = [state for state in await self._states() if fault in state.hindrances]
         return evidence({}, [] if states else [f"the relay no longer applies {fault}"])
 
-    async def calm(self, fault: str) -> Evidence:
+    async def heal(self, fault: str) -> Evidence:
         links = [link_of(state) for state in await self._states() if fault in state.hindrances]
         await self._relay.tell(Calm(fault))
         return await self._verify(links)
@@ -72,13 +72,13 @@ class LocalPackets:
                 if shown.effective:
                     break
                 shown = await self._verify_once(links)
-        except Trouble as error:
+        except FaultError as error:
             return evidence({}, [str(error)])
         return shown
 
     async def _verify_once(self, links: Iterable[Link]) -> Evidence:
         states = {link_of(state): state for state in await self._states()}
-        wanted = {link: together(states[link].hindrances.values()) for link in sorted(links)}
+        wanted = {link: combine(states[link].hindrances.values()) for link in sorted(links)}
         back = {link: states[Link(link.target, link.source)] for link in wanted}
         apart = {link for link in wanted if states[link].cuts or back[link].cuts}
         seen = await self._round_trips({link: impairment for link, impairment in wanted.items() if link not in apart})
@@ -86,7 +86,7 @@ class LocalPackets:
         errors = [_mismatch(link, wanted[link], seen[link], bool(back[link].hindrances)) for link in seen]
         return evidence({"seconds": by_link(shown)}, [error for error in errors if error])
 
-    async def _round_trips(self, wanted: Mapping[Link, Hindrance]) -> dict[Link, float | None]:
+    async def _round_trips(self, wanted: Mapping[Link, Impairment]) -> dict[Link, float | None]:
         """Return each link's round-trip time, or None if there was no response."""
         by_source: dict[str, dict[str, tuple[Node, int]]] = {}
         for link, impairment in wanted.items():
@@ -101,7 +101,7 @@ class LocalPackets:
         return {link: seen[link.source][link.target] for link in wanted}
 
 
-def _mismatch(link: Link, wanted: Hindrance, seconds: float | None, reverse_impaired: bool) -> str:
+def _mismatch(link: Link, wanted: Impairment, seconds: float | None, reverse_impaired: bool) -> str:
     """Describe how a measurement contradicts the expected impairment, or return an empty string."""
     traffic = f"traffic from {link.source} to {link.target}"
     if wanted.clogged:
@@ -114,11 +114,11 @@ def _mismatch(link: Link, wanted: Hindrance, seconds: float | None, reverse_impa
     return f"{traffic} is not delayed: {seconds:.3f} s" if seconds < _min_delay_s(wanted) else ""
 
 
-def _min_delay_s(wanted: Hindrance) -> float:
+def _min_delay_s(wanted: Impairment) -> float:
     return max(0.0, wanted.delay_s - wanted.jitter_s) + (NARROW_S if wanted.bytes_per_s else 0.0)
 
 
-def _timeout_s(wanted: Hindrance) -> float:
+def _timeout_s(wanted: Impairment) -> float:
     return SILENT_S if wanted.clogged else SHOW_S + wanted.delay_s + wanted.jitter_s
 
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.shell import run, script
+from raftstorm.harness.shell.execution import run, script
 
 SILENT: Final = "silent"
 REACHED: Final = ("open", "refused")

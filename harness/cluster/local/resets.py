@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from raftstorm.harness.cluster.local.line import RelayLine
 from raftstorm.harness.cluster.local.packets import link_of
 from raftstorm.harness.cluster.local.relay.commands import Calm, Look, PathState, Reset
+from raftstorm.harness.cluster.local.relay_client import RelayClient
 from raftstorm.harness.node.capabilities import Evidence, Link
-from raftstorm.harness.shell.shell import evidence
+from raftstorm.harness.shell.execution import evidence
 from raftstorm.harness.world import World
 
 SHOW_S: Final = 3.0
@@ -20,7 +20,7 @@ LOOK_S: Final = 0.02
 class LocalResets:
     """Implements `Resets` through the relay."""
 
-    def __init__(self, world: World, relay: RelayLine) -> None:
+    def __init__(self, world: World, relay: RelayClient) -> None:
         self._world = world
         self._relay = relay
         self._before: dict[str, dict[str, int]] = {}
@@ -28,7 +28,7 @@ class LocalResets:
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
         now = await self._resets()
-        before = self._before.setdefault(fault, {link.words: now[link.words] for link in sorted(links)})
+        before = self._before.setdefault(fault, {link.label: now[link.label] for link in sorted(links)})
         await self._relay.tell(Reset(fault, sorted(links), every_s))
         deadline_ns = self._world.now() + int((SHOW_S + every_s) * 1e9)
         while not any((resets := await self._since(before)).values()) and self._world.now() < deadline_ns:
@@ -37,7 +37,7 @@ class LocalResets:
 
     async def end(self, fault: str) -> Evidence:
         await self._relay.tell(Calm(fault))
-        left = [link_of(state).words for state in await self._states() if fault in state.resetting]
+        left = [link_of(state).label for state in await self._states() if fault in state.resetting]
         resets = await self._since(self._before.get(fault, {}))
         if not left:
             self._before.pop(fault, None)
@@ -52,7 +52,7 @@ class LocalResets:
         return {words: now[words] - count for words, count in before.items()}
 
     async def _resets(self) -> dict[str, int]:
-        return {link_of(state).words: state.resets for state in await self._states()}
+        return {link_of(state).label: state.resets for state in await self._states()}
 
     async def _states(self) -> list[PathState]:
         return await self._relay.tell(Look())

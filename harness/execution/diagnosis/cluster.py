@@ -12,7 +12,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.operations import check_operations
-from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View, hits_one
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, hits_one
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.limitations import find_limitations
@@ -107,7 +107,7 @@ class _Diagnosis:
     async def _try_fault(self, kind: FaultKind) -> tuple[bool | None, str]:
         """Inject and heal the first variant that hits a single node or link, if there is one."""
         variant = min(kind.variants, key=lambda name: not hits_one(name))
-        view = View(tuple(self.nodes), self._serving_node())
+        view = ClusterView(tuple(self.nodes), self._serving_node())
         try:
             injection = kind.plan(variant, view, self.world.random(kind.name))
             try:
@@ -120,7 +120,7 @@ class _Diagnosis:
         except RaftstormError as error:
             return False, str(error)
         if not begun.effective:
-            return False, f"had no effect: {begun.trouble}"
+            return False, f"had no effect: {begun.reason}"
         if not ended.effective:
-            return False, f"was not healed: {ended.trouble}"
+            return False, f"was not healed: {ended.reason}"
         return True, f"took effect on {', '.join(injection.targets)} and was healed"

@@ -7,7 +7,7 @@ from typing import Any
 
 from raftstorm.checkers.history import History
 from raftstorm.harness.generator.base import NS
-from raftstorm.harness.nemesis.exact import role_of
+from raftstorm.harness.nemesis.details import role_of
 from raftstorm.harness.run.driver.monitor import MAX_SAMPLE_AGE_NS
 from raftstorm.harness.script.from_history import Roles
 

@@ -17,8 +17,8 @@ from random import Random
 from time import monotonic_ns
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftstorm.harness.on_nodes.hindrance import Hindrance
-from raftstorm.harness.on_nodes.packets.fate import Channel, Copy, flipped
+from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.packets.link_model import Channel, Copy, flipped
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER, Packet, Queue
 
 ASK_TIMEOUT_S: Final = 3.0
@@ -76,7 +76,7 @@ class Holder:
 
     def hinder(self, impairments: Ways, now_ns: int) -> dict[str, dict[str, int]]:
         """Replace the impairments, release packets that are no longer affected, and return each peer's counters."""
-        by_source = {socket.inet_aton(source): Hindrance(**fields) for source, fields in impairments.items()}
+        by_source = {socket.inet_aton(source): Impairment(**fields) for source, fields in impairments.items()}
         for source, impairment in by_source.items():
             self._channels.setdefault(source, Channel(self._rng)).hindrance = impairment
         counts = {socket.inet_ntoa(source): channel.counts.as_dict() for source, channel in self._channels.items()}

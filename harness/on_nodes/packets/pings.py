@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from time import monotonic
 from typing import Any, Final
 
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 
 TRAIN: Final = 20
 SPACING_S: Final = 0.0005
@@ -39,7 +39,7 @@ _HEADER: Final = struct.Struct(">BBHHH")
 class Train:
     """The pings sent to one peer and their replies."""
 
-    def __init__(self, impairment: Hindrance, link: Hindrance | None = None) -> None:
+    def __init__(self, impairment: Impairment, link: Impairment | None = None) -> None:
         """Look for the given impairment. `link` is the link's total impairment, if other faults add to it."""
         self.hindrance = impairment
         self.link = impairment if link is None else link
@@ -55,7 +55,7 @@ class Train:
     @property
     def length(self) -> int:
         """The number of pings per train."""
-        if self.hindrance == Hindrance():
+        if self.hindrance == Impairment():
             return CLEAN
         return LARGE_TRAIN if self.large else TRAIN
 
@@ -120,7 +120,7 @@ class Train:
     def shows(self, now_s: float) -> bool:
         """Return True once all expected effects have been observed."""
         wanted, trips = self.hindrance, self.round_trips_s
-        if wanted == Hindrance():
+        if wanted == Impairment():
             return self.clean
         if wanted.clogged:
             return not trips and bool(self._sent) and now_s - self._sent[0] > PATIENCE_S
@@ -167,7 +167,7 @@ class Train:
 
 def measure(links: Mapping[str, Sequence[Mapping[str, Any]]], seconds: float) -> dict[str, dict[str, Any]]:
     """Measure links, given the expected and total impairment for each peer address. Raises OSError."""
-    trains = {address: Train(*(Hindrance(**fields) for fields in both)) for address, both in links.items()}
+    trains = {address: Train(*(Impairment(**fields) for fields in both)) for address, both in links.items()}
     icmp, ident = _open()
     with icmp:
         icmp.setblocking(False)

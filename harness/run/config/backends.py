@@ -7,7 +7,7 @@ from typing import Final
 
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.docker import fuse
-from raftstorm.harness.cluster.local import frail
+from raftstorm.harness.cluster.local import faulty_disk
 
 BACKEND_CAPABILITIES: Final = {
     "docker": (
@@ -51,14 +51,14 @@ def available_capabilities(cluster: str) -> tuple[str, ...]:
     missing: tuple[str, ...] = ()
     if cluster == "docker" and fuse.is_missing():
         missing = fuse.NEED_IT
-    elif cluster == "local" and frail.why_not():
+    elif cluster == "local" and faulty_disk.why_not():
         missing = ("power",)  # files can be damaged without such disks
     return tuple(name for name in BACKEND_CAPABILITIES[cluster] if name not in missing)
 
 
 def unavailable_reason(cluster: str) -> str:
     """Explains why this machine does not support all of the backend's capabilities."""
-    return frail.why_not() or "" if cluster == "local" else fuse.MISSING
+    return faulty_disk.why_not() or "" if cluster == "local" else fuse.MISSING
 
 
 def limited_variants(cluster: str, *, frail_disks: bool) -> Mapping[str, tuple[str, ...]]:

@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.harness import plugins
 from raftstorm.harness.cluster.docker import fuse
-from raftstorm.harness.cluster.local import frail
+from raftstorm.harness.cluster.local import faulty_disk
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.schedule import INTERVAL_S, rarity_of
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
@@ -148,7 +148,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         """True if the nodes' data must be on disks that support fault injection."""
         if self.steered:
             return self.cluster == "docker" and not fuse.is_missing()
-        if self.cluster == "local" and frail.why_not():
+        if self.cluster == "local" and faulty_disk.why_not():
             return False
         return needs_faulty_disks(self.nemesis)
 

@@ -12,7 +12,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.coincidences import Occasion
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.some_variants import possible
+from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.run.config.backends import limited_variants
 from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.run.config.experiment import Experiment
@@ -77,7 +77,7 @@ def create_plan(experiment: Experiment, script: Script | None = None, inventory:
     if script is not None:
         experiment = msgspec.structs.replace(experiment, nemesis=script.kinds)
     workloads = [plugins.load("workload", name) for name in experiment.workload]
-    kinds = possible(
+    kinds = restrict_variants(
         load_kinds(experiment.nemesis), limited_variants(experiment.cluster, frail_disks=experiment.faulty_disks)
     )
     return Plan(experiment, workloads, kinds, inventory, script)

@@ -21,9 +21,9 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.feed import feed
 from raftstorm.harness.nemesis.nemesis import Nemesis
-from raftstorm.harness.nemesis.schedule import Timed, draw_schedule, turned
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, turned
+from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.plan import Plan
@@ -193,7 +193,9 @@ class Coordinator:
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
-        schedule_task = self._world.spawn(feed(self._world, self._schedule(), self._put_scheduled), name="schedule")
+        schedule_task = self._world.spawn(
+            play_schedule(self._world, self._schedule(), self._put_scheduled), name="schedule"
+        )
         try:
             await self.interpreter.run(self._workload_mix.main(self._world.now()))
         finally:
@@ -219,7 +221,7 @@ class Coordinator:
         elif not (isinstance(command, End) and command.fault in self._skipped_faults):
             self._commands.put(command)
 
-    def _schedule(self) -> Iterable[Timed]:
+    def _schedule(self) -> Iterable[ScheduledCommand]:
         if self._plan.script is not None:
             return self._plan.script.commands()
         commands = self._random_schedule(self._world.random("nemesis"))
@@ -230,8 +232,8 @@ class Coordinator:
                 commands = turned(commands, others, fork.at_s - begins_s, f"-{number}")
         return commands
 
-    def _random_schedule(self, rng: Random) -> list[Timed]:
-        return draw_schedule(
+    def _random_schedule(self, rng: Random) -> list[ScheduledCommand]:
+        return generate_schedule(
             rng,
             self._plan.kinds,
             time_limit_s=self._experiment.time_limit,

@@ -17,7 +17,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import MOST_LOAD, Begin, Command, End, Load, Note, check_command
-from raftstorm.harness.nemesis.exact import roles
+from raftstorm.harness.nemesis.details import roles
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.steering import parser

@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.exact import roles
+from raftstorm.harness.nemesis.details import roles
 from raftstorm.harness.nemesis.fault import FaultKind
 
 NO_COMMAND: Final = "No command was given: `help` lists the commands."

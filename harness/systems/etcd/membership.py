@@ -85,7 +85,7 @@ class EtcdMembership:
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         self._removed[fault] = tuple(names)
         if not self._wanted():
-            return Evidence(effective=False, trouble="no member would be left")
+            return Evidence(effective=False, reason="no member would be left")
         return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:
@@ -105,17 +105,17 @@ class EtcdMembership:
             except (Definite, Indefinite) as error:
                 trouble = str(error)
             await self._world.sleep(ASK_AGAIN_S)
-        return Evidence(effective=False, trouble=f"nobody handed over to {to}: {trouble}")
+        return Evidence(effective=False, reason=f"nobody handed over to {to}: {trouble}")
 
     async def verify_healed(self) -> Evidence:
         everyone = list(self._nodes)
         try:
             members = await self._members((await self._leader()).id)
         except (Definite, Indefinite) as error:
-            return Evidence(effective=False, trouble=f"no node reports the members: {error}")
+            return Evidence(effective=False, reason=f"no node reports the members: {error}")
         voting = [member.node for member in members if not member.learner]
         problem = None if voting == everyone else f"the members are {voting}, not {everyone}"
-        return Evidence(effective=problem is None, details={"members": voting}, trouble=problem)
+        return Evidence(effective=problem is None, details={"members": voting}, reason=problem)
 
     def _wanted(self) -> list[str]:
         """The nodes that should be members."""
@@ -140,7 +140,7 @@ class EtcdMembership:
             if (voting := [member.node for member in members if not member.learner]) not in ([], before):
                 since_ns, before = self._world.now(), voting
             if not changed and self._is_late(since_ns):
-                return Evidence(effective=False, trouble=f"the members are not yet {self._wanted()}: {trouble}")
+                return Evidence(effective=False, reason=f"the members are not yet {self._wanted()}: {trouble}")
             await self._world.sleep(ASK_AGAIN_S)
 
     def _is_late(self, since_ns: int) -> bool:
@@ -251,5 +251,5 @@ def peer_url(node: Node) -> str:
 
 def _transfer_evidence(leader: Status, requested: bool) -> Evidence:
     if not requested:
-        return Evidence(effective=False, trouble=f"{leader.id} leads already")
+        return Evidence(effective=False, reason=f"{leader.id} leads already")
     return Evidence(effective=True, details={"leader": leader.id, "term": leader.term})

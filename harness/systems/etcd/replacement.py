@@ -31,7 +31,7 @@ class EtcdReplacements:
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
         lost = {name for others in self._lost.values() for name in others} | set(names)
         if 2 * len(lost) >= len(self._nodes):
-            return Evidence(effective=False, trouble=f"{', '.join(sorted(lost))} together are not a minority")
+            return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} together are not a minority")
         self._lost[fault] = tuple(names)
         began = self._world.now()
         killed = await self._processes.kill(names)
@@ -45,7 +45,7 @@ class EtcdReplacements:
         wiped = {name: await remove_data(self._nodes[name]) for name in names}
         left = [f"{name} still has {found['left']}" for name, found in wiped.items() if found["left"]]
         details = {**after, "killed": killed.details, **removed.details, "wiped": wiped}
-        return Evidence(effective=not left, details=details, trouble="; ".join(left) or None)
+        return Evidence(effective=not left, details=details, reason="; ".join(left) or None)
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
         """Bring the nodes back. Those that still have data start first, since the quorum may need them."""
@@ -61,7 +61,7 @@ class EtcdReplacements:
         if started.effective:
             self._lost.pop(fault, None)
         return Evidence(
-            effective=started.effective, details={**started.details, **restored.details}, trouble=started.trouble
+            effective=started.effective, details={**started.details, **restored.details}, reason=started.reason
         )
 
     async def verify_healed(self) -> Evidence:

@@ -30,7 +30,7 @@ class RaftMembership:
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         self._removed[fault] = tuple(names)
         if not self.wanted():
-            return Evidence(effective=False, trouble="no member would be left")
+            return Evidence(effective=False, reason="no member would be left")
         return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:
@@ -47,13 +47,13 @@ class RaftMembership:
                     return Evidence(effective=True, details={"leader": to, "term": response.get("term")})
                 errors[node.name] = error or f"{response}"
             await self._world.sleep(ASK_AGAIN_S)
-        return Evidence(effective=False, details=errors, trouble=f"nobody handed over to {to}: {errors}")
+        return Evidence(effective=False, details=errors, reason=f"nobody handed over to {to}: {errors}")
 
     async def verify_healed(self) -> Evidence:
         everyone = [node.name for node in self._nodes]
         members = await self._members()
         problems = [] if members == everyone else [f"the members are {members}, not {everyone}"]
-        return Evidence(effective=not problems, details={"members": members}, trouble="; ".join(problems) or None)
+        return Evidence(effective=not problems, details={"members": members}, reason="; ".join(problems) or None)
 
     async def settle(self, gone: Collection[str], lost: Collection[str]) -> Evidence:
         """Wait until all surviving nodes know that the removal of `gone` is committed, so none counts their votes."""
@@ -74,7 +74,7 @@ class RaftMembership:
                 return Evidence(effective=True, details={"members": self.wanted()})
             if self._world.now() >= deadline_ns:
                 trouble = f"{', '.join(unconfirmed)} may still count {', '.join(sorted(gone))} as members"
-                return Evidence(effective=False, trouble=trouble)
+                return Evidence(effective=False, reason=trouble)
             await self._world.sleep(ASK_AGAIN_S)
 
     def wanted(self) -> list[str]:
@@ -93,7 +93,7 @@ class RaftMembership:
                 return Evidence(effective=True, details={"members": members})
             if self._world.now() >= deadline_ns:
                 trouble = f"the members are {members}, not {wanted}: {errors}"
-                return Evidence(effective=False, details={"members": members, "errors": errors}, trouble=trouble)
+                return Evidence(effective=False, details={"members": members, "errors": errors}, reason=trouble)
             for node in await self._leaders():
                 response, error = await self._request(node, {"op": "reconfigure", "voters": wanted})
                 if response is not None:

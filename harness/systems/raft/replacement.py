@@ -55,7 +55,7 @@ class RaftReplacements:
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
         lost = {name for loss in self._lost.values() for name in loss.names} | set(names)
         if 2 * len(lost) >= len(self._nodes):
-            return Evidence(effective=False, trouble=f"{', '.join(sorted(lost))} together are not a minority")
+            return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} together are not a minority")
         term = await self._highest_term()
         began = self._world.now()
         killed = await self._processes.kill(names)
@@ -73,7 +73,7 @@ class RaftReplacements:
         wiped = await self._wipe(names)
         left = [f"{name} still has {found['left']}" for name, found in wiped.items() if found["left"]]
         details = {**after, "killed": killed.details, **settled.details, "wiped": wiped}
-        return Evidence(effective=not left, details=details, trouble="; ".join(left) or None)
+        return Evidence(effective=not left, details=details, reason="; ".join(left) or None)
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:
         await self._wipe(names)
@@ -82,12 +82,12 @@ class RaftReplacements:
             return started
         loss = self._lost.get(fault)
         if loss is not None and (trouble := await self._reach_term(loss.term + 1)):
-            return Evidence(effective=False, details=started.details, trouble=trouble)
+            return Evidence(effective=False, details=started.details, reason=trouble)
         restored = await self._membership.restore(fault)
         if restored.effective:
             self._lost.pop(fault, None)
         return Evidence(
-            effective=restored.effective, details={**started.details, **restored.details}, trouble=restored.trouble
+            effective=restored.effective, details={**started.details, **restored.details}, reason=restored.reason
         )
 
     async def _wipe(self, names: Collection[str]) -> dict[str, Mapping[str, Any]]:
@@ -102,9 +102,7 @@ class RaftReplacements:
 
     async def verify_healed(self) -> Evidence:
         lost = sorted({name for loss in self._lost.values() for name in loss.names})
-        return Evidence(
-            effective=not lost, details={"lost": lost}, trouble=f"lost: {', '.join(lost)}" if lost else None
-        )
+        return Evidence(effective=not lost, details={"lost": lost}, reason=f"lost: {', '.join(lost)}" if lost else None)
 
     async def _reach_term(self, term: int) -> str:
         """Transfer leadership until the leader has at least this term. Return an error message, or ""."""

@@ -15,7 +15,7 @@ from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachine
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.bundle import node_files, pack, shipped_source
-from raftstorm.harness.node.capabilities import Membership, Processes, Stored
+from raftstorm.harness.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.shell.server import do, log_path, remove_data, server_pid, start_server
 from raftstorm.harness.system import Bug, Definite, Held, Indefinite, Status
@@ -58,7 +58,7 @@ class RaftSystem:
     simulated: Final = True
     gives_up_s: Final = 1.5
     """The value that node_image/runtime/links.py sets."""
-    files: Final[Mapping[Stored, str]] = {Stored.LOG: "wal-*", Stored.SNAPSHOT: "snapshot"}
+    files: Final[Mapping[FileKind, str]] = {FileKind.LOG: "wal-*", FileKind.SNAPSHOT: "snapshot"}
 
     @property
     def source_directory(self) -> Path:

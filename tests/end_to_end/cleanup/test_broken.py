@@ -12,7 +12,7 @@ import docker
 import pytest
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.cluster.local import folders
+from raftstorm.harness.cluster.local import run_directories
 from tests.command import command
 from tests.end_to_end.cleanup.machine import processes_of
 from tests.harness.whole_runs import IMPATIENT, finish, left, lines, run, start, wait
@@ -62,6 +62,6 @@ def test_results_on_a_disk_that_is_full(
     kept = decode((small_disk / name / "history.jsonl").read_bytes())
     assert len(kept.events) > 300
     assert processes_of(name) == {}
-    assert not (folders.base() / name).exists()
+    assert not (run_directories.base() / name).exists()
     assert command("check", str(small_disk / name)) in (2, 3)
     assert "Traceback" not in capsys.readouterr().err

@@ -20,7 +20,7 @@ import docker
 import pytest
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.cluster.local import folders
+from raftstorm.harness.cluster.local import run_directories
 from tests.command import command
 from tests.end_to_end.cleanup.machine import check_as_before, machine, processes_of, shared_memory
 from tests.harness.whole_runs import left, lines, start, wait
@@ -72,7 +72,7 @@ def test_killed_at_a_random_moment(
     assert left(engine, name) == []
     assert processes_of(name) == {}
     assert [file for file, pid in shared_memory().items() if pid in pids and file not in others] == []
-    assert [path for path in temporary.rglob("*") if path.name != folders.base().name] == []
+    assert [path for path in temporary.rglob("*") if path.name != run_directories.base().name] == []
     check_as_before(before)
     judge(tmp_path, name, seen, capsys)
 

@@ -12,10 +12,11 @@ from typing import Any, Final
 import pytest
 
 from raftstorm.checkers.fault_coverage import coverage
-from raftstorm.harness.nemesis import Command, Nemesis, Stop, draw_schedule, feed, grudges, load_kinds
+from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, link_sets, load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.membership import HandingOver
 from raftstorm.harness.nemesis.restart import Rolling, Storm
+from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.world import Future
 from raftstorm.harness.world.sync import Queue
@@ -90,8 +91,8 @@ async def cuts_add_up(site: Site) -> None:
     """Two faults cut some of the same links: what one has cut stays so when the other is healed."""
     network = site.able.network
     assert network is not None
-    proven(await network.cut(FAULT, grudges.components(site.names[:2], site.names[2:])))
-    proven(await network.cut(OTHER, grudges.components(site.names[:1], site.names[1:])))
+    proven(await network.cut(FAULT, link_sets.components(site.names[:2], site.names[2:])))
+    proven(await network.cut(OTHER, link_sets.components(site.names[:1], site.names[1:])))
     proven(await network.heal(FAULT))
     denied(await network.verify_healed())
     proven(await network.heal(OTHER))
@@ -103,8 +104,8 @@ async def cuts_may_begin_at_once(site: Site) -> None:
     network = site.able.network
     assert network is not None
     cuts = {
-        FAULT: grudges.components(site.names[:2], site.names[2:]),
-        OTHER: grudges.components(site.names[:2], site.names[2:]),
+        FAULT: link_sets.components(site.names[:2], site.names[2:]),
+        OTHER: link_sets.components(site.names[:2], site.names[2:]),
     }
     begun = {fault: site.world.spawn(network.cut(fault, links), name=fault) for fault, links in cuts.items()}
     for cutting in begun.values():
@@ -121,7 +122,7 @@ async def one_way_is_one_way(site: Site) -> None:
     assert network is not None
     node = await follower(site)
     others = [name for name in site.names if name != node]
-    unheard, deaf = grudges.one_way([node], others), grudges.one_way(others, [node])
+    unheard, deaf = link_sets.one_way([node], others), link_sets.one_way(others, [node])
     proven(await network.cut(FAULT, unheard))
     assert await learns(site, node)
     proven(await network.heal(FAULT))
@@ -242,8 +243,8 @@ async def many_faults_at_once(site: Site) -> None:
     nemesis = Nemesis(site.world, kinds, site.able, recorder, site.monitor.view)
     commands: Queue[Command] = Queue(site.world)
     running = site.world.spawn(nemesis.run(commands), name="nemesis")
-    schedule = draw_schedule(site.world.random("nemesis"), kinds, time_limit_s=12, interval_s=3)
-    await feed(site.world, schedule, commands.put)
+    schedule = generate_schedule(site.world.random("nemesis"), kinds, time_limit_s=12, interval_s=3)
+    await play_schedule(site.world, schedule, commands.put)
     commands.put(Stop())
     await running
     await nemesis.heal_all()

@@ -31,10 +31,10 @@ from raftstorm.harness.cluster.docker.engine import RUN_LABEL, connect
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.cluster.hosts.cluster import HostsCluster
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
-from raftstorm.harness.cluster.local import folders, frail
+from raftstorm.harness.cluster.local import faulty_disk, run_directories
 from raftstorm.harness.cluster.local.cluster import LocalCluster
-from raftstorm.harness.cluster.local.marks import marked
-from raftstorm.harness.nemesis.fault import Injection, View
+from raftstorm.harness.cluster.local.run_processes import marked
+from raftstorm.harness.nemesis.fault import ClusterView, Injection
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
@@ -85,12 +85,12 @@ class Site:
         return tuple(node.name for node in self.nodes)
 
     @property
-    def view(self) -> View:
+    def view(self) -> ClusterView:
         leader, membership = self.monitor.leader(), self.able.membership
         leavers_end = membership is not None and membership.leavers_end
         leads = None if leader is None else leader.id
         deposed = next(name for name in self.names if name != leads)
-        return View(self.names, leads, leavers_end=leavers_end, deposed=deposed)
+        return ClusterView(self.names, leads, leavers_end=leavers_end, deposed=deposed)
 
     def node(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)
@@ -162,16 +162,16 @@ Check = Callable[[Site], Awaitable[None]]
 
 
 def proven(evidence: Evidence) -> Evidence:
-    assert evidence.effective, evidence.trouble
-    assert evidence.trouble is None
+    assert evidence.effective, evidence.reason
+    assert evidence.reason is None
     return evidence
 
 
 def denied(evidence: Evidence) -> str:
     """Why it is not so."""
     assert not evidence.effective
-    assert evidence.trouble
-    return evidence.trouble
+    assert evidence.reason
+    return evidence.reason
 
 
 def on_docker(check: Check, system: str = "raft") -> None:
@@ -209,9 +209,9 @@ def on_one_local(
 ) -> Iterator[Callable[[Check], None]]:
     """`frail_disks`: those that can lose power and fail, where there can be any."""
     name = f"test-conformance-{uuid4().hex[:8]}"
-    with on_one(LocalCluster(name, names, frail_disks=frail_disks and not frail.why_not()), config, system) as do:
+    with on_one(LocalCluster(name, names, frail_disks=frail_disks and not faulty_disk.why_not()), config, system) as do:
         yield do
-    folder = folders.base() / name
+    folder = run_directories.base() / name
     assert not folder.exists()
     assert list(marked(str(folder))) == []
 

@@ -15,10 +15,10 @@ from collections.abc import Callable, Collection, Iterator
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster.local import frail
+from raftstorm.harness.cluster.local import faulty_disk
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.some_variants import SomeVariants, possible
+from raftstorm.harness.nemesis.variant_subset import VariantSubset, restrict_variants
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, available_capabilities, limited_variants
 from tests.end_to_end.conformance import checks
@@ -45,9 +45,9 @@ MARKS = {
 
 
 def kinds_of(place: str) -> dict[str, FaultKind]:
-    kinds = possible(
+    kinds = restrict_variants(
         load_kinds(plugins.names("fault")),
-        limited_variants(place, frail_disks=place == "docker" or not frail.why_not()),
+        limited_variants(place, frail_disks=place == "docker" or not faulty_disk.why_not()),
     )
     return {name: kind for name, kind in kinds.items() if kind.needs in available_capabilities(place)}
 
@@ -79,7 +79,7 @@ def cases() -> Iterator[object]:
             every = marks if place == "sim" else [*marks, pytest.mark.slow]
             yield pytest.param(place, checks.every_variant(kind), id=f"{place}: every {name}", marks=every)
             if place == "local":
-                some = SomeVariants(kind, all_words(kind.variants))
+                some = VariantSubset(kind, all_words(kind.variants))
                 yield pytest.param(place, checks.every_variant(some), id=f"{place}: some {name}", marks=marks)
 
 

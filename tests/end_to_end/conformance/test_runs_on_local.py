@@ -19,8 +19,8 @@ import pytest
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import decode
-from raftstorm.harness.cluster.local import folders
-from raftstorm.harness.cluster.local.marks import marked
+from raftstorm.harness.cluster.local import run_directories
+from raftstorm.harness.cluster.local.run_processes import marked
 from tests.command import command
 from tests.harness.whole_runs import ROOT, finish, lines, run, start, wait
 
@@ -45,7 +45,7 @@ class Machine:
 
     def left(self) -> list[Path]:
         """Folders of runs."""
-        return [path for base in self.folder.glob(f"tmp/{folders.base().name}") for path in base.iterdir()]
+        return [path for base in self.folder.glob(f"tmp/{run_directories.base().name}") for path in base.iterdir()]
 
     def run_folder(self, name: str) -> Path:
         return self.folder / "results" / "runs" / name
@@ -61,7 +61,7 @@ def machine_at(folder: Path) -> Iterator[Machine]:
     machine = Machine(folder, {"DOCKER_HOST": "unix:///nowhere/docker.sock", "TMPDIR": str(folder / "tmp")})
     yield machine
     for left in machine.left():
-        folders.remove(left)
+        run_directories.remove(left)
 
 
 @pytest.fixture

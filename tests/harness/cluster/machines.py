@@ -11,10 +11,10 @@ from random import Random
 from typing import Any
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
-from raftstorm.harness.on_nodes.packets.fate import Channel
+from raftstorm.harness.on_nodes.impairment import Impairment
+from raftstorm.harness.on_nodes.packets.link_model import Channel
 from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER
 from raftstorm.harness.on_nodes.packets.pings import LARGE_BYTES, SMALL_BYTES, Train
 from raftstorm.harness.system import Bug, Status
@@ -63,11 +63,11 @@ class Machine:
     preempted_s: list[float] = field(default_factory=list)
     """For how long its server is, between its two clocks, when it tells them next."""
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         await self.site.world.sleep(self.slowness_s + (PINGING_S if "measure" in command else 0.0))
         if not self.reachable:
             raise ControlError(f"{self.name}: the connection is gone")
-        return Finished(0, self._answer(command, input.decode(errors="replace")), "")
+        return CommandResult(0, self._answer(command, input.decode(errors="replace")), "")
 
     async def read_file(self, path: str) -> bytes:
         raise AssertionError("no capability reads files")
@@ -125,7 +125,7 @@ class Machine:
         before = self.agent or {}
         now = {address: before.get(address, Channel(self.site.rng)) for address in ways}
         for address, fields in ways.items():
-            now[address].hindrance = Hindrance(**fields)
+            now[address].hindrance = Impairment(**fields)
         self.agent = now or None
         counts = {address: channel.counts.as_dict() for address, channel in {**before, **now}.items()}
         kernel = dict.fromkeys(("tcp_checksum_errors", "icmp_checksum_errors"), self.checksum_errors)
@@ -215,7 +215,7 @@ class Site:
     def pinged(self, source: Machine, address: str, both: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         """What a hundred pings show, one every five milliseconds."""
         (target,) = (machine for machine in self.machines.values() if machine.address == address)
-        train, answers = Train(*(Hindrance(**fields) for fields in both)), []
+        train, answers = Train(*(Impairment(**fields) for fields in both)), []
         reached = target.hears(source) and source.hears(target)
         size = 28 + (LARGE_BYTES if train.large else SMALL_BYTES)
         self.pings_ns += 20_000_000_000

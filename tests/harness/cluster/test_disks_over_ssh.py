@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from raftstorm.harness.errors import ControlError, ServerEnded
-from raftstorm.harness.node import Finished, Node
-from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Disks, Evidence, Harm, Power, Stored
+from raftstorm.harness.node import CommandResult, Node
+from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Disks, Evidence, FileKind, Power
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.disks import wait_for_disk
 from tests.harness.cluster.machines import Machine, Site
@@ -39,19 +39,19 @@ class FrailMachine(Machine):
     believes_anything: bool = False
     """The server starts from damaged files."""
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         program, *words = shlex.split(command)
         if program == "tail":
-            return Finished(0, "10:00 INFO starting\n10:11 CRITICAL cannot start\n", "")
+            return CommandResult(0, "10:00 INFO starting\n10:11 CRITICAL cannot start\n", "")
         if program != "node-disk":
             return await super().run(command, input=input, timeout_s=timeout_s)
         if self.no_disk:
-            return Finished(2, "", "the disk does not answer (gone); it has said nothing")
+            return CommandResult(2, "", "the disk does not answer (gone); it has said nothing")
         try:
             answers = [self.probed() if word == "probe" else self.told(msgspec.json.decode(word)) for word in words]
         except ValueError as error:
-            return Finished(1, "", str(error))
-        return Finished(0, "".join(f"{msgspec.json.encode(answer).decode()}\n" for answer in answers), "")
+            return CommandResult(1, "", str(error))
+        return CommandResult(0, "".join(f"{msgspec.json.encode(answer).decode()}\n" for answer in answers), "")
 
     def told(self, command: dict[str, Any]) -> dict[str, Any]:
         match command.pop("do"):
@@ -87,7 +87,7 @@ class FrailMachine(Machine):
 
 
 class FrailSite(Site):
-    files = {Stored.LOG: "wal-*", Stored.SNAPSHOT: "snapshot"}  # noqa: RUF012
+    files = {FileKind.LOG: "wal-*", FileKind.SNAPSHOT: "snapshot"}  # noqa: RUF012
 
     def __init__(self) -> None:
         super().__init__()
@@ -129,7 +129,7 @@ def disks(offered: Capabilities) -> Disks:
 
 
 def worked(evidence: Evidence) -> dict[str, Any]:
-    assert evidence.effective, evidence.trouble
+    assert evidence.effective, evidence.reason
     return evidence.details
 
 
@@ -145,7 +145,7 @@ def test_power_is_cut_and_comes_back() -> None:
     async def work(offered: Capabilities) -> None:
         cut = worked(await power(offered).cut(["n2", "n3"], after_effects=4))
         assert cut["n2"] == {"pid": 100, "state": "gone", "lost_bytes": 30, "kept_bytes": 4, "at_work": True}
-        assert (await power(offered).verify_healed()).trouble == "n2 has no power; n3 has no power"
+        assert (await power(offered).verify_healed()).reason == "n2 has no power; n3 has no power"
         assert worked(await power(offered).restore(["n2", "n3"]))["n3"]["pid"] == 200
         worked(await power(offered).verify_healed())
 
@@ -156,14 +156,14 @@ def test_power_is_cut_and_comes_back() -> None:
 def test_power_cut_needs_a_running_server() -> None:
     site = FrailSite()
     site["n2"].pid = None
-    assert do(site, lambda offered: power(offered).cut(["n2"])).trouble == "n2: no server process is running"
+    assert do(site, lambda offered: power(offered).cut(["n2"])).reason == "n2: no server process is running"
 
 
 def test_torn_write_needs_a_sync() -> None:
     site = FrailSite()
     site["n2"].in_time = False
     cut = do(site, lambda offered: power(offered).cut(["n2"], torn=True))
-    assert cut.trouble == "n2: the server has synced nothing that could be torn for 3 s"
+    assert cut.reason == "n2: the server has synced nothing that could be torn for 3 s"
     worked(do(site, lambda offered: power(offered).restore(["n2"])))
 
 
@@ -185,8 +185,8 @@ def test_disk_failure_is_verified_and_repaired(failure: DiskFailure, met: dict[s
         if failure is DiskFailure.READS:
             assert details["killed"] == 100
             assert (details["starts"], details["refuses"]) == (False, "10:01 CRITICAL cannot start")
-        assert "n2: the disk is not repaired: " in str((await disks(offered).verify_healed()).trouble)
-        mended = worked(await disks(offered).mend(["n2"]))["n2"]
+        assert "n2: the disk is not repaired: " in str((await disks(offered).verify_healed()).reason)
+        mended = worked(await disks(offered).repair(["n2"]))["n2"]
         assert (mended["syncs"], mended["syncs_failed"], mended["slowest_sync_s"]) == (9, 1, 0.4)
         worked(await disks(offered).verify_healed())
 
@@ -200,29 +200,29 @@ def test_disk_that_keeps_working_is_reported(failure: DiskFailure) -> None:
     site["n2"].deaf_disk = True
     told = do(site, lambda offered: disks(offered).fail(["n2"], failure))
     assert not told.effective
-    assert "n2: a process met ok at a" in str(told.trouble)
+    assert "n2: a process met ok at a" in str(told.reason)
 
 
 def test_a_slow_disk() -> None:
     site = FrailSite()
     assert worked(do(site, lambda offered: disks(offered).slow(["n1", "n4"], 0.3)))["n4"]["probe"]["sync_s"] == 0.3
     left = do(site, lambda offered: disks(offered).verify_healed())
-    assert left.trouble == "n1: the disk is not repaired: sync_s; n4: the disk is not repaired: sync_s"
+    assert left.reason == "n1: the disk is not repaired: sync_s; n4: the disk is not repaired: sync_s"
     site["n1"].deaf_disk = True
-    assert do(site, lambda offered: disks(offered).slow(["n1"], 0.3)).trouble == "n1: a sync took 0 s, not 0.3 s"
+    assert do(site, lambda offered: disks(offered).slow(["n1"], 0.3)).reason == "n1: a sync took 0 s, not 0.3 s"
 
 
-@pytest.mark.parametrize("harm", Harm)
-@pytest.mark.parametrize(("stored", "file"), [(Stored.LOG, "wal-1"), (Stored.SNAPSHOT, "snapshot")])
-def test_corruption_and_repair(harm: Harm, stored: Stored, file: str) -> None:
+@pytest.mark.parametrize("harm", Corruption)
+@pytest.mark.parametrize(("stored", "file"), [(FileKind.LOG, "wal-1"), (FileKind.SNAPSHOT, "snapshot")])
+def test_corruption_and_repair(harm: Corruption, stored: FileKind, file: str) -> None:
     site = FrailSite()
 
     async def work(offered: Capabilities) -> None:
-        details = worked(await disks(offered).harm(["n4", "n5"], harm, stored))["n5"]
+        details = worked(await disks(offered).corrupt(["n4", "n5"], harm, stored))["n5"]
         assert (details["file"], details["killed"]) == (file, 100)
         assert (details["starts"], details["refuses"]) == (False, "10:01 CRITICAL cannot start")
-        assert (await disks(offered).verify_healed()).trouble == f"n4: {file} is damaged; n5: {file} is damaged"
-        assert worked(await disks(offered).mend(["n4", "n5"]))["n5"]["repaired"] == [file]
+        assert (await disks(offered).verify_healed()).reason == f"n4: {file} is damaged; n5: {file} is damaged"
+        assert worked(await disks(offered).repair(["n4", "n5"]))["n5"]["repaired"] == [file]
         worked(await disks(offered).verify_healed())
 
     do(site, work)
@@ -232,23 +232,23 @@ def test_corruption_and_repair(harm: Harm, stored: Stored, file: str) -> None:
 def test_server_that_accepts_corruption_is_recorded() -> None:
     site = FrailSite()
     site["n5"].believes_anything = True
-    details = worked(do(site, lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP)))["n5"]
+    details = worked(do(site, lambda offered: disks(offered).corrupt(["n5"], Corruption.BIT_FLIP)))["n5"]
     assert (details["starts"], details["pid"]) == (True, 200)
 
 
 def test_server_that_exits_late() -> None:
     site = FrailSite()
     site["n5"].refuses_late = True
-    details = worked(do(site, lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP)))["n5"]
+    details = worked(do(site, lambda offered: disks(offered).corrupt(["n5"], Corruption.BIT_FLIP)))["n5"]
     assert (details["starts"], details["refuses"]) == (False, "10:11 CRITICAL cannot start")
 
 
 def test_server_restarts_if_nothing_can_be_corrupted() -> None:
     site = FrailSite()
     site["n5"].no_files = True
-    trouble = do(site, lambda offered: disks(offered).harm(["n5"], Harm.TRUNCATION)).trouble
+    trouble = do(site, lambda offered: disks(offered).corrupt(["n5"], Corruption.TRUNCATION)).reason
     assert trouble == "n5: there is no file that could be damaged that way"
-    worked(do(site, lambda offered: disks(offered).mend(["n5"])))
+    worked(do(site, lambda offered: disks(offered).repair(["n5"])))
     assert site["n5"].pid is not None
 
 
@@ -256,12 +256,12 @@ def test_at_most_a_minority_is_corrupted() -> None:
     site = FrailSite()
 
     async def work(offered: Capabilities) -> None:
-        worked(await disks(offered).harm(["n1"], Harm.BIT_FLIP))
-        refused = await disks(offered).harm(["n2", "n3"], Harm.BIT_FLIP)
-        assert str(refused.trouble).startswith("n1, n2, n3 would be damaged together")
+        worked(await disks(offered).corrupt(["n1"], Corruption.BIT_FLIP))
+        refused = await disks(offered).corrupt(["n2", "n3"], Corruption.BIT_FLIP)
+        assert str(refused.reason).startswith("n1, n2, n3 would be damaged together")
         assert site["n2"].pid == 100, "it is left alone"
-        worked(await disks(offered).mend(["n1"]))
-        worked(await disks(offered).harm(["n2", "n3"], Harm.BIT_FLIP))
+        worked(await disks(offered).repair(["n1"]))
+        worked(await disks(offered).corrupt(["n2", "n3"], Corruption.BIT_FLIP))
 
     do(site, work)
 
@@ -270,7 +270,7 @@ def test_targeted_corruption_needs_file_patterns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delattr(FrailSite, "files")
-    trouble = do(FrailSite(), lambda offered: disks(offered).harm(["n5"], Harm.BIT_FLIP, Stored.LOG)).trouble
+    trouble = do(FrailSite(), lambda offered: disks(offered).corrupt(["n5"], Corruption.BIT_FLIP, FileKind.LOG)).reason
     assert trouble == "fake does not say which of its files hold its log"
 
 
@@ -279,7 +279,7 @@ def test_unresponsive_disk_is_a_harness_error() -> None:
     site["n3"].no_disk = True
     for act in (
         lambda offered: power(offered).cut(["n3"]),
-        lambda offered: disks(offered).mend(["n3"]),
+        lambda offered: disks(offered).repair(["n3"]),
         lambda offered: disks(offered).verify_healed(),
         lambda offered: power(offered).verify_healed(),
     ):

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.cluster.docker.limits import HEADROOM_BYTES, ContainerLimits, Group, parsed, why_none
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -39,10 +39,10 @@ class Container:
     """The program that takes memory is not ended itself."""
     commands: list[str] = field(default_factory=list)
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         await self.world.sleep(0.01)
         self.commands.append(command)
-        return Finished(0, self._answer(command), "")
+        return CommandResult(0, self._answer(command), "")
 
     async def read_file(self, path: str) -> bytes:
         raise AssertionError("limits read no files")
@@ -109,7 +109,7 @@ def outcome(container: Container, *acts: Act) -> Evidence:
     async def work() -> Evidence:
         for act in acts[:-1]:
             done = await act(limits)
-            assert done.effective, done.trouble
+            assert done.effective, done.reason
         return await acts[-1](limits)
 
     return world.run(work())
@@ -166,10 +166,10 @@ def test_cgroup_parsing(printed: str, group: Group) -> None:
 def test_cpu_limit_is_verified_by_throttling() -> None:
     container = Container(VirtualWorld(0))
     begun = outcome(container, starve)
-    assert begun.effective, begun.trouble
+    assert begun.effective, begun.reason
     assert begun.details["n1"]["quota_us"] == 5000
     assert begun.details["n1"]["throttled"] > 0
-    assert "still limited" in str(outcome(container, verify).trouble)
+    assert "still limited" in str(outcome(container, verify).reason)
     assert outcome(container, feed, verify).effective
 
 
@@ -183,7 +183,7 @@ def test_memory_limit_is_verified_by_an_oom_kill(outlives: bool) -> None:
         "limit_bytes": USED_BYTES + HEADROOM_BYTES,
         "oom_kills": 1,
     }
-    assert "still limited" in str(outcome(container, verify).trouble)
+    assert "still limited" in str(outcome(container, verify).reason)
     ended = outcome(container, relieve)
     assert ended.details["n1"] == {"limit_bytes": MACHINE_BYTES, "pid": 200}
     assert outcome(container, verify).effective
@@ -203,7 +203,7 @@ def test_memory_limit_is_verified_by_an_oom_kill(outlives: bool) -> None:
 def test_unverified_limits_are_ineffective(wrong: dict[str, bool], acts: list[Act], trouble: str) -> None:
     evidence = outcome(Container(VirtualWorld(0), **wrong), *acts)  # type: ignore[arg-type]
     assert not evidence.effective
-    assert trouble in str(evidence.trouble)
+    assert trouble in str(evidence.reason)
 
 
 @pytest.mark.parametrize(

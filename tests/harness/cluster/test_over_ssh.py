@@ -8,15 +8,15 @@ from typing import Any, TypeVar
 import pytest
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.node.capabilities import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import drop_counts, our_chains
 from tests.harness.cluster.machines import Site
 
 T = TypeVar("T")
-SPLIT = grudges.components(["n1", "n2"], ["n3", "n4", "n5"])
-ISOLATED = grudges.components(["n1"], ["n2", "n3", "n4", "n5"])
+SPLIT = link_sets.components(["n1", "n2"], ["n3", "n4", "n5"])
+ISOLATED = link_sets.components(["n1"], ["n2", "n3", "n4", "n5"])
 
 
 def do(site: Site, work: Callable[[Capabilities], Coroutine[Any, Any, T]]) -> T:
@@ -39,25 +39,25 @@ def clocks(offered: Capabilities) -> Clocks:
 
 
 def troubled(evidence: Evidence, words: str) -> bool:
-    return not evidence.effective and words in str(evidence.trouble)
+    return not evidence.effective and words in str(evidence.reason)
 
 
 # Network
 
 
 @pytest.mark.parametrize(
-    "links", [SPLIT, ISOLATED, grudges.one_way(["n1"], ["n2", "n3"]), grudges.majorities_ring("abcde")]
+    "links", [SPLIT, ISOLATED, link_sets.one_way(["n1"], ["n2", "n3"]), link_sets.majorities_ring("abcde")]
 )
-def test_cut_affects_only_its_links(links: grudges.Links) -> None:
+def test_cut_affects_only_its_links(links: link_sets.Links) -> None:
     site = Site(sorted({name for link in links for name in link} | {"n4", "n5"}))
 
     async def work(offered: Capabilities) -> None:
         cut = await network(offered).cut("f1", links)
-        assert cut.effective, cut.trouble
+        assert cut.effective, cut.reason
         assert set(cut.details["probes"].values()) == {"silent"}
         assert site.cut_links() == links
         healed = await network(offered).heal("f1")
-        assert healed.effective, healed.trouble
+        assert healed.effective, healed.reason
         assert set(healed.details["probes"].values()) == {"open"}
         assert site.cut_links() == set()
 
@@ -212,7 +212,7 @@ def test_cpu_starvation_extends_the_start_deadline(starved_s: float) -> None:
     site["n1"].recovers_until_s, site["n1"].starved_s = 20.0, starved_s
     restarted = do(site, lambda offered: processes(offered).restart(["n1"]))
     if starved_s:
-        assert restarted.effective, restarted.trouble
+        assert restarted.effective, restarted.reason
     else:
         assert troubled(restarted, "n1: process 200 has not answered for 10 s")
 
@@ -228,7 +228,7 @@ def test_offsets_add_up_and_are_lifted_one_by_one() -> None:
         seen = []
         for fault, seconds in shifts:
             evidence = await clocks(offered).shift(fault, {"n1": seconds})
-            assert evidence.effective, evidence.trouble
+            assert evidence.effective, evidence.reason
             seen.append(evidence.details["n1"]["read_s"])
         return seen
 

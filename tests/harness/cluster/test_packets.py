@@ -9,9 +9,9 @@ from typing import Any, TypeVar
 import pytest
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.node.capabilities import Evidence, Link, Packets
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import Chains, queue_rules
 from raftstorm.harness.shell.packets import ShellPackets
@@ -22,15 +22,15 @@ from tests.harness.cluster.machines import Site
 T = TypeVar("T")
 THERE, BACK = Link("n1", "n2"), Link("n2", "n1")
 HINDRANCES = {
-    "loss": Hindrance(loss=0.2),
-    "duplicate": Hindrance(duplicate=0.2),
-    "corrupt": Hindrance(corrupt=0.2),
-    "reordering": Hindrance(slow=0.2, slow_s=0.3),
-    "delay": Hindrance(delay_s=0.2),
-    "jitter": Hindrance(delay_s=0.2, jitter_s=0.1),
-    "narrow": Hindrance(bytes_per_s=20_000.0),
-    "clogged": Hindrance(clogged=True),
-    "all": Hindrance(loss=0.1, duplicate=0.1, corrupt=0.1, slow=0.2, slow_s=0.3, delay_s=0.1, jitter_s=0.05),
+    "loss": Impairment(loss=0.2),
+    "duplicate": Impairment(duplicate=0.2),
+    "corrupt": Impairment(corrupt=0.2),
+    "reordering": Impairment(slow=0.2, slow_s=0.3),
+    "delay": Impairment(delay_s=0.2),
+    "jitter": Impairment(delay_s=0.2, jitter_s=0.1),
+    "narrow": Impairment(bytes_per_s=20_000.0),
+    "clogged": Impairment(clogged=True),
+    "all": Impairment(loss=0.1, duplicate=0.1, corrupt=0.1, slow=0.2, slow_s=0.3, delay_s=0.1, jitter_s=0.05),
 }
 
 
@@ -41,30 +41,30 @@ def do(site: Site, work: Callable[[Packets], Coroutine[Any, Any, T]]) -> T:
 
 
 def proven(evidence: Evidence) -> dict[str, Any]:
-    assert evidence.effective, evidence.trouble
+    assert evidence.effective, evidence.reason
     return evidence.details
 
 
 def trouble(evidence: Evidence) -> str:
     assert not evidence.effective
-    return str(evidence.trouble)
+    return str(evidence.reason)
 
 
 @pytest.mark.parametrize("hindrance", HINDRANCES.values(), ids=HINDRANCES)
-def test_injection_and_healing_are_verified(hindrance: Hindrance) -> None:
+def test_injection_and_healing_are_verified(hindrance: Impairment) -> None:
     site = Site()
-    links = grudges.one_way(site.machines, site.machines)
+    links = link_sets.one_way(site.machines, site.machines)
 
     async def work(packets: Packets) -> None:
-        begun = proven(await packets.disturb("f1", links, hindrance))
+        begun = proven(await packets.impair("f1", links, hindrance))
         assert begun["links"].keys() == {f"{link.source}->{link.target}" for link in links}
         assert ("checksum_errors" in begun) == bool(hindrance.corrupt)
-        proven(await packets.holds("f1"))
+        proven(await packets.verify_active("f1"))
         assert "n2 still has the rules raftstorm-f1" in trouble(await packets.verify_healed())
-        ended = proven(await packets.calm("f1"))
+        ended = proven(await packets.heal("f1"))
         assert all(node["packets"] and node["agent"] == "gone" for node in ended["nodes"].values())
         assert all(link["shown"] for link in ended["links"].values())
-        proven(await packets.calm("f1"))
+        proven(await packets.heal("f1"))
         proven(await packets.verify_healed())
 
     do(site, work)
@@ -74,10 +74,10 @@ def test_other_links_are_left_alone() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], Hindrance(loss=1.0)))
+        proven(await packets.impair("f1", [THERE], Impairment(loss=1.0)))
         assert {name for name, machine in site.machines.items() if machine.agent is not None} == {"n2"}
         assert site["n2"].queues == {"raftstorm-f1": [site["n1"].address]}
-        assert "cut" not in proven(await packets.calm("f1"))
+        assert "cut" not in proven(await packets.heal("f1"))
 
     do(site, work)
 
@@ -85,13 +85,13 @@ def test_other_links_are_left_alone() -> None:
 def test_faults_may_be_lifted_at_once() -> None:
     """One node is slower than the others: what it is told last must not have what it was told before in it."""
     site = Site()
-    links = grudges.one_way(site.machines, site.machines)
+    links = link_sets.one_way(site.machines, site.machines)
 
     async def work(packets: Packets) -> None:
         for fault in ("f1", "f2", "f3"):
-            proven(await packets.disturb(fault, links, HINDRANCES["loss"]))
+            proven(await packets.impair(fault, links, HINDRANCES["loss"]))
         site["n3"].slowness_s = 0.5
-        calms = {fault: packets.calm(fault) for fault in ("f1", "f2", "f3")}
+        calms = {fault: packets.heal(fault) for fault in ("f1", "f2", "f3")}
         for evidence in (await gather(site.world, calms, name="calm")).values():
             proven(evidence)
         proven(await packets.verify_healed())
@@ -104,16 +104,16 @@ def test_fault_is_removed_even_if_healing_is_unverified() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], HINDRANCES["loss"]))
+        proven(await packets.impair("f1", [THERE], HINDRANCES["loss"]))
         site.pinging_s = 0.05
-        assert "n1->n2 is not as before" in trouble(await packets.calm("f1"))
-        proven(await packets.disturb("f2", [THERE], HINDRANCES["duplicate"]))
+        assert "n1->n2 is not as before" in trouble(await packets.heal("f1"))
+        proven(await packets.impair("f2", [THERE], HINDRANCES["duplicate"]))
         assert site["n2"].agent is not None
         assert [channel.hindrance for channel in site["n2"].agent.values()] == [HINDRANCES["duplicate"]]
-        proven(await packets.calm("f1"))
-        assert "n1->n2 is not as before" in trouble(await packets.calm("f2"))
+        proven(await packets.heal("f1"))
+        assert "n1->n2 is not as before" in trouble(await packets.heal("f2"))
         site.pinging_s = 0.0001
-        assert proven(await packets.calm("f2"))["links"]["n1->n2"]["shown"]
+        assert proven(await packets.heal("f2"))["links"]["n1->n2"]["shown"]
         proven(await packets.verify_healed())
 
     do(site, work)
@@ -123,12 +123,12 @@ def test_failed_measurement_does_not_verify_healing() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], HINDRANCES["loss"]))
+        proven(await packets.impair("f1", [THERE], HINDRANCES["loss"]))
         site["n1"].reachable = False
         with pytest.raises(ControlError):
-            await packets.calm("f1")
+            await packets.heal("f1")
         site["n1"].reachable = True
-        assert proven(await packets.calm("f1"))["links"]["n1->n2"]["shown"]
+        assert proven(await packets.heal("f1"))["links"]["n1->n2"]["shown"]
 
     do(site, work)
 
@@ -140,11 +140,11 @@ def test_faults_on_one_link_are_lifted_in_any_order(order: tuple[str, ...]) -> N
 
     async def work(packets: Packets) -> None:
         for fault, hindrance in faults.items():
-            proven(await packets.disturb(fault, [THERE, BACK], hindrance))
+            proven(await packets.impair(fault, [THERE, BACK], hindrance))
         left = dict(faults)
         for fault in order:
             del left[fault]
-            ended = proven(await packets.calm(fault))
+            ended = proven(await packets.heal(fault))
             assert bool(ended["links"]) == (not left), "a link that others hinder cannot show that it is free"
             agent = site["n2"].agent
             now = agent[site["n1"].address].hindrance.as_dict() if agent else {}
@@ -158,7 +158,7 @@ def test_faults_on_one_link_are_lifted_in_any_order(order: tuple[str, ...]) -> N
 def test_rules_that_queue_nothing_are_ineffective() -> None:
     site = Site()
     site["n2"].deaf_filter = True
-    begun = do(site, lambda packets: packets.disturb("f1", [THERE, BACK], HINDRANCES["loss"]))
+    begun = do(site, lambda packets: packets.impair("f1", [THERE, BACK], HINDRANCES["loss"]))
     assert "n1->n2 did not show loss" in trouble(begun)
     assert "n2->n1" not in trouble(begun)
 
@@ -169,7 +169,7 @@ def test_short_delay_is_ineffective() -> None:
     async def work(packets: Packets) -> None:
         site["n2"].deaf_filter = True
         assert "n1->n2 takes 0.1 ms, not 200 ms or more" in trouble(
-            await packets.disturb("f1", [THERE], HINDRANCES["delay"])
+            await packets.impair("f1", [THERE], HINDRANCES["delay"])
         )
 
     do(site, work)
@@ -179,9 +179,9 @@ def test_corruption_needs_checksum_errors() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], Hindrance(loss=0.3)))
+        proven(await packets.impair("f1", [THERE], Impairment(loss=0.3)))
         site["n2"].deaf_filter = True
-        assert trouble(await packets.disturb("f2", [THERE], Hindrance(corrupt=0.3)))
+        assert trouble(await packets.impair("f2", [THERE], Impairment(corrupt=0.3)))
 
     do(site, work)
 
@@ -190,10 +190,10 @@ def test_agent_crash_is_detected() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], HINDRANCES["delay"]))
+        proven(await packets.impair("f1", [THERE], HINDRANCES["delay"]))
         site["n2"].agent = None
-        assert "n2: the packet agent exited unexpectedly" in trouble(await packets.holds("f1"))
-        proven(await packets.calm("f1"))
+        assert "n2: the packet agent exited unexpectedly" in trouble(await packets.verify_active("f1"))
+        proven(await packets.heal("f1"))
         proven(await packets.verify_healed())
 
     do(site, work)
@@ -203,11 +203,11 @@ def test_leftover_rules_are_reported() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], HINDRANCES["delay"]))
+        proven(await packets.impair("f1", [THERE], HINDRANCES["delay"]))
         site["n2"].clinging_filter = True
-        assert trouble(await packets.calm("f1")) == "n2 still has the rules of f1"
+        assert trouble(await packets.heal("f1")) == "n2 still has the rules of f1"
         site["n2"].clinging_filter = False
-        proven(await packets.calm("f1"))
+        proven(await packets.heal("f1"))
 
     do(site, work)
 
@@ -216,13 +216,13 @@ def test_clogged_links_are_not_measured() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], HINDRANCES["corrupt"]))
-        proven(await packets.disturb("f2", [THERE], HINDRANCES["clogged"]))
-        begun = await packets.disturb("f3", [THERE, Link("n1", "n3")], HINDRANCES["corrupt"])
+        proven(await packets.impair("f1", [THERE], HINDRANCES["corrupt"]))
+        proven(await packets.impair("f2", [THERE], HINDRANCES["clogged"]))
+        begun = await packets.impair("f3", [THERE, Link("n1", "n3")], HINDRANCES["corrupt"])
         assert proven(begun)["clogged"] == ["n1->n2"]
-        assert "something else cuts or clogs all" in trouble(await packets.disturb("f4", [THERE], HINDRANCES["loss"]))
+        assert "something else cuts or clogs all" in trouble(await packets.impair("f4", [THERE], HINDRANCES["loss"]))
         for fault in ("f2", "f4", "f1", "f3"):
-            proven(await packets.calm(fault))
+            proven(await packets.heal(fault))
         proven(await packets.verify_healed())
 
     do(site, work)
@@ -236,13 +236,13 @@ def test_cut_links_are_not_mistaken_for_lossy() -> None:
         assert offered.packets is not None
         assert offered.network is not None
         await offered.network.cut("f1", [THERE])
-        begun = await offered.packets.disturb("f2", [THERE, Link("n1", "n3")], HINDRANCES["loss"])
+        begun = await offered.packets.impair("f2", [THERE, Link("n1", "n3")], HINDRANCES["loss"])
         assert proven(begun)["cut"] == ["n1->n2"]
         assert "something else cuts or clogs all" in trouble(
-            await offered.packets.disturb("f3", [THERE], HINDRANCES["duplicate"])
+            await offered.packets.impair("f3", [THERE], HINDRANCES["duplicate"])
         )
         for fault in ("f2", "f3"):
-            proven(await offered.packets.calm(fault))
+            proven(await offered.packets.heal(fault))
         proven(await offered.network.heal("f1"))
         proven(await offered.packets.verify_healed())
 
@@ -253,10 +253,10 @@ def test_total_loss_is_verified_alongside_other_faults() -> None:
     site = Site()
 
     async def work(packets: Packets) -> None:
-        proven(await packets.disturb("f1", [THERE], Hindrance(delay_s=0.2)))
-        proven(await packets.disturb("f2", [THERE], Hindrance(loss=1.0)))
+        proven(await packets.impair("f1", [THERE], Impairment(delay_s=0.2)))
+        proven(await packets.impair("f2", [THERE], Impairment(loss=1.0)))
         for fault in ("f1", "f2"):
-            proven(await packets.calm(fault))
+            proven(await packets.heal(fault))
         proven(await packets.verify_healed())
 
     do(site, work)
@@ -278,12 +278,12 @@ def test_chains_of_other_runs_are_ignored() -> None:
     packets = ShellPackets(site.world, site.nodes, queueing)
 
     async def main() -> None:
-        proven(await packets.disturb("f1", [THERE], Hindrance(loss=0.5)))
+        proven(await packets.impair("f1", [THERE], Impairment(loss=0.5)))
         assert sorted(site.machines["n2"].queues) == ["raftstorm-abc-f1", "raftstorm-f1"]
         said = trouble(await packets.verify_healed())
         assert "raftstorm-abc-f1" in said
         assert "raftstorm-f1" not in said
-        proven(await packets.calm("f1"))
+        proven(await packets.heal("f1"))
         proven(await packets.verify_healed())
         assert sorted(site.machines["n2"].queues) == ["raftstorm-f1"]
 

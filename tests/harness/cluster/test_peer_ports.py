@@ -24,7 +24,7 @@ from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Link, Network
 from raftstorm.harness.node.layout import IMAGE, DeclaredPorts
-from raftstorm.harness.shell.shell import script
+from raftstorm.harness.shell.execution import script
 from raftstorm.harness.world.real import RealWorld
 from tests.harness.whole_runs import run
 from tests.hosts import hosts

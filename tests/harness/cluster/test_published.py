@@ -9,9 +9,9 @@ from typing import Any
 import docker.errors
 import pytest
 
-from raftstorm.harness.cluster.docker import published
+from raftstorm.harness.cluster.docker import published_ports
 from raftstorm.harness.cluster.docker.engine import ssh_host
-from raftstorm.harness.cluster.docker.published import LOOPBACK, published_at
+from raftstorm.harness.cluster.docker.published_ports import LOOPBACK, published_at
 from raftstorm.harness.errors import CannotRun
 
 OURS, OTHER = "a" * 64, "b" * 64
@@ -36,7 +36,7 @@ def where(monkeypatch: pytest.MonkeyPatch, folder: Path, mounts: str, containers
         return found
 
     (folder / "mountinfo").write_text(MOUNTS[mounts] + "\n")
-    monkeypatch.setattr(published, "_MOUNTS", folder / "mountinfo")
+    monkeypatch.setattr(published_ports, "_MOUNTS", folder / "mountinfo")
     monkeypatch.setenv("DOCKER_HOST", "unix:///var/run/docker.sock")
     client: Any = SimpleNamespace(api=SimpleNamespace(inspect_container=inspect))
     return published_at(client)

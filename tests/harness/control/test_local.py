@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.cluster.local.marks import marked
+from raftstorm.harness.cluster.local.run_processes import marked
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import ControlError
 

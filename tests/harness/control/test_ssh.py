@@ -16,7 +16,7 @@ from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.control.keys import generate
 from raftstorm.harness.control.ssh import Endpoint, SshControl
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.node import Finished
+from raftstorm.harness.node import CommandResult
 
 Use = Callable[[SshControl], Awaitable[None]]
 
@@ -52,15 +52,15 @@ def test_control(node_image: str) -> None:
 
 async def commands(control: SshControl) -> None:
     for command, given, finished in (
-        ("echo out; echo err >&2; exit 3", b"", Finished(3, "out\n", "err\n")),
-        ("cat", "pïped".encode(), Finished(0, "pïped", "")),
-        ("printf '\\377'", b"", Finished(0, "�", "")),
-        ("true", b"nobody reads this" * 100_000, Finished(0, "", "")),
-        ("wc -c", b"x" * 3_000_000, Finished(0, "3000000\n", "")),
-        ("kill -9 $$", b"", Finished(-1, "", "")),
-        ("head -c 3000000 /dev/zero | tr '\\0' e >&2; echo out", b"", Finished(0, "out\n", "e" * 3_000_000)),
+        ("echo out; echo err >&2; exit 3", b"", CommandResult(3, "out\n", "err\n")),
+        ("cat", "pïped".encode(), CommandResult(0, "pïped", "")),
+        ("printf '\\377'", b"", CommandResult(0, "�", "")),
+        ("true", b"nobody reads this" * 100_000, CommandResult(0, "", "")),
+        ("wc -c", b"x" * 3_000_000, CommandResult(0, "3000000\n", "")),
+        ("kill -9 $$", b"", CommandResult(-1, "", "")),
+        ("head -c 3000000 /dev/zero | tr '\\0' e >&2; echo out", b"", CommandResult(0, "out\n", "e" * 3_000_000)),
         # A server that is left running does not hold the line.
-        ("setsid sleep 60 < /dev/null > /dev/null 2>&1 & echo gone", b"", Finished(0, "gone\n", "")),
+        ("setsid sleep 60 < /dev/null > /dev/null 2>&1 & echo gone", b"", CommandResult(0, "gone\n", "")),
     ):
         assert await control.run(command, input=given) == finished, command
 

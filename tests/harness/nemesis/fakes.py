@@ -89,7 +89,7 @@ class FakeCluster:
 
     async def verify_healed(self) -> Evidence:
         well = await self._goes_well("verify")
-        return Evidence(effective=well and self.whole, trouble=None if well and self.whole else "n3 is not whole")
+        return Evidence(effective=well and self.whole, reason=None if well and self.whole else "n3 is not whole")
 
     async def _goes_well(self, method: str) -> bool:
         self.calls.append(method)
@@ -101,7 +101,7 @@ class FakeCluster:
         return word == "fine"
 
     def _evidence(self, method: str, effective: bool) -> Evidence:
-        return Evidence(effective=effective, details={"did": method}, trouble=None if effective else f"n3: no {method}")
+        return Evidence(effective=effective, details={"did": method}, reason=None if effective else f"n3: no {method}")
 
 
 @dataclass

@@ -19,21 +19,21 @@ from uuid import uuid4
 import pytest
 
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
-from raftstorm.harness.cluster.local import frail
+from raftstorm.harness.cluster.local import faulty_disk
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.disk import FaultyDisks
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.replace import FAULT as REPLACE
-from raftstorm.harness.nemesis.some_variants import SomeVariants
-from raftstorm.harness.node.capabilities import DiskFailure, Harm, Stored
+from raftstorm.harness.nemesis.variant_subset import VariantSubset
+from raftstorm.harness.node.capabilities import Corruption, DiskFailure, FileKind
 from raftstorm.harness.run.config.backends import available_capabilities
 from raftstorm.harness.shell.disks import POWER_ON, ask
 from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, proven
 
-WHY_NOT = frail.why_not()
+WHY_NOT = faulty_disk.why_not()
 here = pytest.mark.skipif(WHY_NOT is not None, reason=f"no disks that can fail: {WHY_NOT}")
 
 CORRUPT, DISK_FAILED = "cannot start from what is stored", "the disk failed, the node stops"
@@ -75,7 +75,7 @@ def test_with_such_disks_a_place_can_do_all_that_it_claims(on_site: Callable[[Ch
 
 @here
 def test_a_node_with_such_a_disk_is_replaced(on_site: Callable[[Check], None]) -> None:
-    on_site(every_variant(SomeVariants(REPLACE, ("one",))))
+    on_site(every_variant(VariantSubset(REPLACE, ("one",))))
 
 
 @here
@@ -129,7 +129,7 @@ async def disks(site: Site) -> None:
         for failure in (DiskFailure.FULL, DiskFailure.WRITES, DiskFailure.SYNCS):
             await failing(site, failure)
         await unreadable(site)
-        for harm, file in product(Harm, Stored):
+        for harm, file in product(Corruption, FileKind):
             await harmed(site, harm, file)
         await site.verify()
     await the_disk_itself_is_gone(site)
@@ -174,7 +174,7 @@ async def unreadable(site: Site) -> None:
     proven(await damage.end(FAULT, site.able))
 
 
-async def harmed(site: Site, harm: Harm, file: Stored) -> None:
+async def harmed(site: Site, harm: Corruption, file: FileKind) -> None:
     """A minority, so that the others go on writing."""
     damage = FaultyDisks(("n3",), harm, stored=file)
     begun = await begun_at_last(site, damage)
@@ -185,7 +185,7 @@ async def harmed(site: Site, harm: Harm, file: Stored) -> None:
         )
         assert place is not None, told["refuses"]
         assert int(place[1]) <= told.get("byte", told.get("size_bytes"))
-        assert told["file"].startswith({Stored.LOG: "wal-", Stored.SNAPSHOT: "snapshot"}[file])
+        assert told["file"].startswith({FileKind.LOG: "wal-", FileKind.SNAPSHOT: "snapshot"}[file])
         assert told["refuses"] in (await log_of(site, name)).splitlines()
         assert await exit_code(site, name) == 65
     ended = proven(await damage.end(FAULT, site.able)).details
@@ -222,7 +222,7 @@ async def a_few(site: Site) -> None:
         begun, _ = await site.begin_and_end(outage)
         assert begun.details[outage.targets[0]]["state"] == "gone"
         await failing(site, DiskFailure.SYNCS)
-        await harmed(site, Harm.BIT_FLIP, Stored.LOG)
+        await harmed(site, Corruption.BIT_FLIP, FileKind.LOG)
         await site.verify()
     await the_disk_itself_is_gone(site)
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import NoTarget, View
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
 from raftstorm.harness.nemesis.membership import FAULT, HandingOver, Leaving
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.simulation.capabilities import capabilities
@@ -18,7 +18,7 @@ from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
-VIEW = View(NODES, leader="n2")
+VIEW = ClusterView(NODES, leader="n2")
 
 
 @pytest.mark.parametrize("variant", sorted(FAULT.variants))
@@ -33,7 +33,7 @@ def test_somebody_stays_and_a_leader_hands_over_to_somebody_else(variant: str) -
 
 
 def test_where_servers_end_with_it_who_leaves_is_held() -> None:
-    view = View(NODES, leader="n2", busy=frozenset({"n4"}), leavers_end=True)
+    view = ClusterView(NODES, leader="n2", busy=frozenset({"n4"}), leavers_end=True)
     for seed in range(20):
         leaving = FAULT.plan("minority", view, Random(seed))
         assert isinstance(leaving, Leaving)
@@ -45,9 +45,9 @@ def test_where_servers_end_with_it_who_leaves_is_held() -> None:
 
 def test_nobody_to_hand_over_and_nobody_to_stay() -> None:
     with pytest.raises(NoTarget):
-        FAULT.plan("hand-over", View(NODES), Random(0))
+        FAULT.plan("hand-over", ClusterView(NODES), Random(0))
     with pytest.raises(NoTarget, match="at least one node has to stay"):
-        FAULT.plan("majority", View(NODES[:2]), Random(0))
+        FAULT.plan("majority", ClusterView(NODES[:2]), Random(0))
 
 
 @pytest.mark.parametrize(
@@ -167,4 +167,4 @@ def test_without_a_quorum_nothing_changes_and_that_is_said() -> None:
 
     evidence = scene.world.run(story())
     assert not evidence.effective
-    assert evidence.trouble is not None
+    assert evidence.reason is not None

@@ -18,13 +18,13 @@ from raftstorm.harness.nemesis import (
     End,
     HealAll,
     Nemesis,
+    ScheduledCommand,
     Stop,
-    Timed,
-    draw_schedule,
-    feed,
+    generate_schedule,
     load_kinds,
 )
 from raftstorm.harness.nemesis.nemesis import leader_of
+from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -44,14 +44,14 @@ class Stage:
 
     def play(self, *script: tuple[float, Command], heal_deadline_s: float = 5.0) -> list[str]:
         """Plays the script, heals, and tells what was recorded."""
-        schedule = [Timed(at_s, command) for at_s, command in script]
+        schedule = [ScheduledCommand(at_s, command) for at_s, command in script]
         self.world.run(self._play(schedule, heal_deadline_s))
         return self.recorder.lines
 
-    async def _play(self, schedule: Sequence[Timed], heal_deadline_s: float) -> None:
+    async def _play(self, schedule: Sequence[ScheduledCommand], heal_deadline_s: float) -> None:
         queue: Queue[Command] = Queue(self.world)
         running = self.world.spawn(self.nemesis.run(queue), name="nemesis")
-        await feed(self.world, schedule, queue.put)
+        await play_schedule(self.world, schedule, queue.put)
         queue.put(Stop())
         await running
         await self.nemesis.heal_all(deadline_s=heal_deadline_s)
@@ -320,7 +320,7 @@ def test_the_leader_is_the_one_in_the_highest_term() -> None:
 @given(st.integers(0, 2**32), st.sampled_from([0.5, 5.0, 20.0]))
 def test_any_schedule_is_carried_out_and_lifted(seed: int, interval_s: float) -> None:
     played = stage(seed)
-    schedule = draw_schedule(played.world.random("nemesis"), KINDS, time_limit_s=40, interval_s=interval_s)
+    schedule = generate_schedule(played.world.random("nemesis"), KINDS, time_limit_s=40, interval_s=interval_s)
     played.play(*((timed.at_s, timed.command) for timed in schedule))
     assert played.cluster.whole
     for row in coverage(played.recorder.events, tuple(KINDS)):
@@ -330,7 +330,7 @@ def test_any_schedule_is_carried_out_and_lifted(seed: int, interval_s: float) ->
 def test_one_seed_gives_one_history() -> None:
     def events(seed: int) -> list[object]:
         played = stage(seed)
-        schedule = draw_schedule(played.world.random("nemesis"), KINDS, time_limit_s=30)
+        schedule = generate_schedule(played.world.random("nemesis"), KINDS, time_limit_s=30)
         played.play(*((timed.at_s, timed.command) for timed in schedule))
         return list(played.recorder.events)
 

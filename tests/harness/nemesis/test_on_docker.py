@@ -12,7 +12,7 @@ from uuid import uuid4
 import pytest
 
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
-from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.nemesis.clock import DRIFT_STEP_S, Jump
 from raftstorm.harness.nemesis.fault import Injection
 from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
@@ -53,7 +53,7 @@ async def partitions(site: Site) -> None:
         assert begun.details["probes"].keys() == ended.details["probes"].keys()
         await site.wait_leader()
 
-    split, isolated = grudges.components(FOUR[:2], FOUR[2:]), grudges.components(FOUR[:1], FOUR[1:])
+    split, isolated = link_sets.components(FOUR[:2], FOUR[2:]), link_sets.components(FOUR[:1], FOUR[1:])
     proven(await network.cut(FAULT, split))
     proven(await network.cut("f1.2", isolated))
     healed = proven(await network.heal(FAULT))
@@ -91,7 +91,7 @@ async def clock_outlives_process(site: Site) -> None:
     proven(await killing.begin("f2", site.able))
     proven(await killing.end("f2", site.able))
     assert site.able.clocks is not None
-    assert off_by_s((await site.able.clocks.verify_healed()).trouble or "") == pytest.approx(7.0, abs=0.01)
+    assert off_by_s((await site.able.clocks.verify_healed()).reason or "") == pytest.approx(7.0, abs=0.01)
     proven(await killing.begin("f3", site.able))
     lifted = proven(await clock.end(FAULT, site.able))
     assert lifted.details["n3"]["process"] == "gone"
@@ -137,13 +137,13 @@ async def limited(site: Site) -> None:
     assert limits is not None
     starved = proven(await limits.limit_cpu(["n1", "n2"], 0.03))
     assert all(node["quota_us"] == 3000 and node["throttled"] > 0 for node in starved.details.values())
-    assert "n1: it is still limited" in str((await limits.verify_healed()).trouble)
+    assert "n1: it is still limited" in str((await limits.verify_healed()).reason)
     proven(await limits.unlimit_cpu(["n1", "n2"]))
     await site.verify()
 
     ended = proven(await limits.limit_memory(["n3"]))
     assert ended.details["n3"]["oom_kills"] >= 1
-    assert "n3: it is still limited" in str((await limits.verify_healed()).trouble)
+    assert "n3: it is still limited" in str((await limits.verify_healed()).reason)
     back = proven(await limits.unlimit_memory(["n3"]))
     assert back.details["n3"]["pid"] != ended.details["n3"]["pid"]
     await site.verify()

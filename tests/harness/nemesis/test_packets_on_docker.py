@@ -15,7 +15,7 @@ from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.shell.packets import ShellPackets
 from raftstorm.harness.shell.probe import address
 from raftstorm.harness.world.real import RealWorld
@@ -92,7 +92,7 @@ async def _on_two_nodes(work: Callable[[Site], Awaitable[None]]) -> None:
 
 
 def proven(evidence: Evidence) -> dict[str, Any]:
-    assert evidence.effective, evidence.trouble
+    assert evidence.effective, evidence.reason
     return evidence.details
 
 
@@ -108,20 +108,20 @@ def median(trips: list[float]) -> float:
     return sorted(trips)[len(trips) // 2]
 
 
-SIGNS: dict[str, tuple[Hindrance, Callable[[dict[str, Any]], bool]]] = {
-    "loss": (Hindrance(loss=0.1), lambda seen: seen["retransmitted"] > 0),
-    "corruption": (Hindrance(corrupt=0.1), lambda seen: seen["retransmitted"] > 0),
-    "duplicates": (Hindrance(duplicate=0.9), lambda seen: seen["seen_again"] > 0),
-    "delay": (Hindrance(delay_s=0.08), lambda seen: min(seen["trips"]) >= 0.08),
+SIGNS: dict[str, tuple[Impairment, Callable[[dict[str, Any]], bool]]] = {
+    "loss": (Impairment(loss=0.1), lambda seen: seen["retransmitted"] > 0),
+    "corruption": (Impairment(corrupt=0.1), lambda seen: seen["retransmitted"] > 0),
+    "duplicates": (Impairment(duplicate=0.9), lambda seen: seen["seen_again"] > 0),
+    "delay": (Impairment(delay_s=0.08), lambda seen: min(seen["trips"]) >= 0.08),
     "jitter": (
-        Hindrance(delay_s=0.06, jitter_s=0.05),
+        Impairment(delay_s=0.06, jitter_s=0.05),
         lambda seen: min(seen["trips"]) >= 0.01 and max(seen["trips"]) - min(seen["trips"]) > 0.04,
     ),
     "reordering": (
-        Hindrance(slow=0.2, slow_s=0.1),
+        Impairment(slow=0.2, slow_s=0.1),
         lambda seen: max(seen["trips"]) > 0.02 and median(seen["trips"]) < 0.04,
     ),
-    "width": (Hindrance(bytes_per_s=80_000.0), lambda seen: 40_000 < seen["bytes"] / seen["seconds"] < 100_000),
+    "width": (Impairment(bytes_per_s=80_000.0), lambda seen: 40_000 < seen["bytes"] / seen["seconds"] < 100_000),
 }
 
 
@@ -131,9 +131,9 @@ def test_each_hindrance_is_seen_by_tcp_while_it_is_in_force() -> None:
 
 async def hindrances(site: Site) -> None:
     for name, (hindrance, sign) in SIGNS.items():
-        proven(await site.packets.disturb(name, [THERE], hindrance))
+        proven(await site.packets.impair(name, [THERE], hindrance))
         seen = await traffic(site)
-        ended = proven(await site.packets.calm(name))
+        ended = proven(await site.packets.heal(name))
         assert sign(seen), (name, seen)
         assert ended["nodes"][TARGET]["packets"][SOURCE]["seen"] > 60
         if hindrance.corrupt:
@@ -164,32 +164,32 @@ async def one_by_one(site: Site) -> None:
 
 async def clogged(site: Site) -> None:
     """What is sent into a clogged link comes when it is free again."""
-    proven(await site.packets.disturb("clog", [THERE], Hindrance(clogged=True)))
+    proven(await site.packets.impair("clog", [THERE], Impairment(clogged=True)))
     sending = asyncio.ensure_future(traffic(site, chunks=3))
     await asyncio.sleep(1.5)
     assert not sending.done()
-    proven(await site.packets.calm("clog"))
+    proven(await site.packets.heal("clog"))
     seen = await sending
     assert seen["bytes"] == 12_000
 
 
 async def agent_killed(site: Site) -> None:
-    proven(await site.packets.disturb("f1", [THERE], Hindrance(delay_s=0.2)))
+    proven(await site.packets.impair("f1", [THERE], Impairment(delay_s=0.2)))
     pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz hinder'")).split()[0]
     await site.shell(TARGET, f"kill -9 {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.01; done")
     assert min((await traffic(site, chunks=3))["trips"]) < 0.2, "the kernel lets packets pass"
-    assert "the packet agent exited unexpectedly" in str((await site.packets.holds("f1")).trouble)
-    proven(await site.packets.calm("f1"))
+    assert "the packet agent exited unexpectedly" in str((await site.packets.verify_active("f1")).reason)
+    proven(await site.packets.heal("f1"))
 
 
 async def lifted_in_any_order(site: Site) -> None:
-    faults = {"f1": Hindrance(delay_s=0.05), "f2": Hindrance(delay_s=0.1)}
+    faults = {"f1": Impairment(delay_s=0.05), "f2": Impairment(delay_s=0.1)}
     for order in permutations(faults):
         for fault, hindrance in faults.items():
-            proven(await site.packets.disturb(fault, [THERE], hindrance))
+            proven(await site.packets.impair(fault, [THERE], hindrance))
         assert min((await traffic(site, chunks=5))["trips"]) >= 0.15
         first, last = order
-        proven(await site.packets.calm(first))
+        proven(await site.packets.heal(first))
         trip = min((await traffic(site, chunks=5))["trips"])
         assert faults[last].delay_s <= trip < 0.15
-        proven(await site.packets.calm(last))
+        proven(await site.packets.heal(last))

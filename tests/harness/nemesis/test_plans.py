@@ -13,9 +13,9 @@ from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.clock import Drift, Jump, Strobe, magnitude
 from raftstorm.harness.nemesis.disk import FAULT as DISK
-from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, Variant, View
-from raftstorm.harness.nemesis.grudges import both_ways, one_way
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, Variant
 from raftstorm.harness.nemesis.limits import CPU, MEMORY
+from raftstorm.harness.nemesis.link_sets import both_ways, one_way
 from raftstorm.harness.nemesis.packets import FAULT as PACKETS
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.partition import Cut
@@ -24,24 +24,24 @@ from raftstorm.harness.nemesis.power import MOST_EFFECTS
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.restart import FAULT as RESTART
 from raftstorm.harness.nemesis.targets import WEIGHTS, choose, majority
-from raftstorm.harness.nemesis.weighted_shuffle import Deck
+from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 
 FIVE = ("n1", "n2", "n3", "n4", "n5")
 KINDS: list[FaultKind] = [PARTITION, KILL, PAUSE, RESTART, CPU, MEMORY, CLOCK, PACKETS, POWER, DISK]
 
 
-def views() -> st.SearchStrategy[View]:
-    def build(count: int, leader: int, busy: set[int]) -> View:
+def views() -> st.SearchStrategy[ClusterView]:
+    def build(count: int, leader: int, busy: set[int]) -> ClusterView:
         nodes = tuple(f"n{number}" for number in range(1, count + 1))
         held = frozenset(nodes[index] for index in busy if index < count)
         known = nodes[leader] if leader < count and nodes[leader] not in held else None
-        return View(nodes, known, held)
+        return ClusterView(nodes, known, held)
 
     return st.builds(build, st.integers(1, 9), st.integers(0, 9), st.sets(st.integers(0, 8)))
 
 
 @given(views(), st.integers(), st.sampled_from([(kind, name) for kind in KINDS for name in kind.variants]))
-def test_plans_hit_nodes_that_can_be_hit(view: View, seed: int, what: tuple[FaultKind, str]) -> None:
+def test_plans_hit_nodes_that_can_be_hit(view: ClusterView, seed: int, what: tuple[FaultKind, str]) -> None:
     kind, variant = what
     try:
         injection = kind.plan(variant, view, Random(seed))
@@ -56,13 +56,13 @@ def test_plans_hit_nodes_that_can_be_hit(view: View, seed: int, what: tuple[Faul
 
 
 @given(views(), st.integers())
-def test_the_same_seed_plans_the_same(view: View, seed: int) -> None:
+def test_the_same_seed_plans_the_same(view: ClusterView, seed: int) -> None:
     for kind in KINDS:
         for variant in kind.variants:
             assert plan_or_reason(kind, variant, view, seed) == plan_or_reason(kind, variant, view, seed)
 
 
-def plan_or_reason(kind: FaultKind, variant: str, view: View, seed: int) -> object:
+def plan_or_reason(kind: FaultKind, variant: str, view: ClusterView, seed: int) -> object:
     try:
         return kind.plan(variant, view, Random(seed))
     except NoTarget as error:
@@ -74,39 +74,39 @@ def plan_or_reason(kind: FaultKind, variant: str, view: View, seed: int) -> obje
     [("one", {1}), ("minority", {1, 2}), ("leader", {1}), ("followers", {4}), ("majority", {3, 4}), ("all", {5})],
 )
 def test_sizes_of_targets_among_five(target: str, sizes: set[int]) -> None:
-    assert {len(choose(target, View(FIVE, "n2"), Random(seed))) for seed in range(100)} == sizes
+    assert {len(choose(target, ClusterView(FIVE, "n2"), Random(seed))) for seed in range(100)} == sizes
 
 
 @pytest.mark.parametrize("target", ["one", "minority", "majority"])
 def test_the_leader_is_hit_in_about_half_of_the_draws(target: str) -> None:
-    hits = Counter("n2" in choose(target, View(FIVE, "n2"), Random(seed)) for seed in range(400))
+    hits = Counter("n2" in choose(target, ClusterView(FIVE, "n2"), Random(seed)) for seed in range(400))
     assert 150 < hits[True] < 250
 
 
 @pytest.mark.parametrize(
     ("target", "view", "reason"),
     [
-        ("leader", View(FIVE), "nobody is known to lead"),
-        ("followers", View(FIVE), "nobody is known to lead"),
-        ("deposed", View(FIVE, "n1"), "nobody is known to have led before"),
-        ("deposed", View(FIVE, "n1", frozenset({"n2"}), deposed="n2"), "nobody is known to have led before"),
-        ("followers", View(FIVE, "n1", frozenset(FIVE[1:])), "nobody follows the leader"),
-        ("one", View(FIVE, None, frozenset(FIVE)), "only 0 of 5"),
-        ("majority", View(FIVE, None, frozenset(FIVE[:3])), "only 2 of 5"),
-        ("all", View(FIVE, None, frozenset(FIVE[:3])), "only 2 of 5"),
+        ("leader", ClusterView(FIVE), "nobody is known to lead"),
+        ("followers", ClusterView(FIVE), "nobody is known to lead"),
+        ("deposed", ClusterView(FIVE, "n1"), "nobody is known to have led before"),
+        ("deposed", ClusterView(FIVE, "n1", frozenset({"n2"}), deposed="n2"), "nobody is known to have led before"),
+        ("followers", ClusterView(FIVE, "n1", frozenset(FIVE[1:])), "nobody follows the leader"),
+        ("one", ClusterView(FIVE, None, frozenset(FIVE)), "only 0 of 5"),
+        ("majority", ClusterView(FIVE, None, frozenset(FIVE[:3])), "only 2 of 5"),
+        ("all", ClusterView(FIVE, None, frozenset(FIVE[:3])), "only 2 of 5"),
     ],
 )
-def test_no_target(target: str, view: View, reason: str) -> None:
+def test_no_target(target: str, view: ClusterView, reason: str) -> None:
     with pytest.raises(NoTarget, match=reason):
         choose(target, view, Random(0))
 
 
 def test_followers_are_all_but_the_leader_that_can_be_hit() -> None:
-    assert choose("followers", View(FIVE, "n2", frozenset({"n4"})), Random(0)) == ("n1", "n3", "n5")
+    assert choose("followers", ClusterView(FIVE, "n2", frozenset({"n4"})), Random(0)) == ("n1", "n3", "n5")
 
 
 def test_all_takes_those_that_are_left() -> None:
-    assert choose("all", View(FIVE, None, frozenset({"n1", "n4"})), Random(0)) == ("n2", "n3", "n5")
+    assert choose("all", ClusterView(FIVE, None, frozenset({"n1", "n4"})), Random(0)) == ("n2", "n3", "n5")
 
 
 @pytest.mark.parametrize(
@@ -122,13 +122,13 @@ def test_all_takes_those_that_are_left() -> None:
     ],
 )
 def test_groups_of_partitions_of_five(variant: str, sizes: set[tuple[int, ...]]) -> None:
-    plans = [PARTITION.plan(variant, View(FIVE, "n2"), Random(seed)) for seed in range(60)]
+    plans = [PARTITION.plan(variant, ClusterView(FIVE, "n2"), Random(seed)) for seed in range(60)]
     assert {tuple(map(len, plan.groups)) for plan in plans} == sizes
     assert all(plan.links for plan in plans)
 
 
 def test_isolating_the_leader_cuts_the_leader_and_nobody_else() -> None:
-    plan = PARTITION.plan("isolate-leader", View(FIVE, "n2"), Random(1))
+    plan = PARTITION.plan("isolate-leader", ClusterView(FIVE, "n2"), Random(1))
     assert isinstance(plan, Cut)
     assert plan.groups == (("n2",), ("n1", "n3", "n4", "n5"))
     assert {link for link in plan.links if "n2" not in link} == set()
@@ -141,11 +141,11 @@ def test_isolating_the_leader_cuts_the_leader_and_nobody_else() -> None:
 )
 def test_clusters_too_small_for_a_partition(count: int, variant: str, reason: str) -> None:
     with pytest.raises(NoTarget, match=reason):
-        PARTITION.plan(variant, View(FIVE[:count]), Random(0))
+        PARTITION.plan(variant, ClusterView(FIVE[:count]), Random(0))
 
 
 def test_shapes_of_clock_faults() -> None:
-    view = View(FIVE, "n2")
+    view = ClusterView(FIVE, "n2")
     for seed in range(50):
         rng = Random(seed)
         forward, back = CLOCK.plan("jump-forward-one", view, rng), CLOCK.plan("jump-back-one", view, rng)
@@ -168,7 +168,7 @@ def test_magnitudes_go_from_milliseconds_to_minutes() -> None:
 
 @given(st.dictionaries(st.text("abc", min_size=1), st.integers(1, 4), min_size=1), st.integers(1, 5), st.integers())
 def test_a_deck_deals_each_variant_as_often_as_its_weight(weights: dict[str, int], rounds: int, seed: int) -> None:
-    deck = Deck({name: Variant(weight) for name, weight in weights.items()}, Random(seed))
+    deck = WeightedShuffle({name: Variant(weight) for name, weight in weights.items()}, Random(seed))
     dealt = Counter(deck.deal() for _ in range(rounds * sum(weights.values())))
     assert dealt == {name: rounds * weight for name, weight in weights.items()}
 
@@ -205,7 +205,7 @@ def test_variants_that_are_brief_take_the_quorum_away(kind: FaultKind) -> None:
         name
         for name in kind.variants
         if not name.startswith("slow")
-        and min(len(kind.plan(name, View(FIVE, "n1", deposed="n2"), Random(seed)).targets) for seed in range(50))
+        and min(len(kind.plan(name, ClusterView(FIVE, "n1", deposed="n2"), Random(seed)).targets) for seed in range(50))
         >= majority(5)
     }
 
@@ -218,7 +218,7 @@ def test_storms_that_take_the_quorum_away_are_not_long() -> None:
 @pytest.mark.parametrize("place", ["everywhere", "node", "link"])
 def test_which_links_are_disturbed(place: str) -> None:
     for shape in ("lossy", "duplicating", "reordering", "slow", "clogged"):
-        plans = [PACKETS.plan(f"{shape}-{place}", View(FIVE, "n2"), Random(seed)) for seed in range(60)]
+        plans = [PACKETS.plan(f"{shape}-{place}", ClusterView(FIVE, "n2"), Random(seed)) for seed in range(60)]
         sizes = {len(plan.links) for plan in plans}
         assert sizes == {{"everywhere": 20, "node": 8, "link": 1}[place]}
         if place == "node":
@@ -231,7 +231,7 @@ def test_some_nodes_are_disturbed_towards_some_others() -> None:
     """Any group towards any other: of every size, one way and both ways."""
     seen: set[tuple[int, int, bool]] = set()
     for seed in range(400):
-        links = PACKETS.plan("lossy-groups", View(FIVE, "n2"), Random(seed)).links
+        links = PACKETS.plan("lossy-groups", ClusterView(FIVE, "n2"), Random(seed)).links
         sources, targets = {link.source for link in links}, {link.target for link in links}
         if sources != targets:
             assert not sources & targets
@@ -247,14 +247,17 @@ def test_some_nodes_are_disturbed_towards_some_others() -> None:
 
 
 def test_two_nodes_are_groups_enough() -> None:
-    assert {len(PACKETS.plan("lossy-groups", View(FIVE[:2]), Random(seed)).links) for seed in range(30)} == {1, 2}
+    assert {len(PACKETS.plan("lossy-groups", ClusterView(FIVE[:2]), Random(seed)).links) for seed in range(30)} == {
+        1,
+        2,
+    }
 
 
 def test_how_links_are_disturbed() -> None:
     for seed in range(50):
 
         def drawn(shape: str, seed: int = seed) -> dict[str, object]:
-            planned = PACKETS.plan(f"{shape}-link", View(FIVE, "n2"), Random(seed)).describe()
+            planned = PACKETS.plan(f"{shape}-link", ClusterView(FIVE, "n2"), Random(seed)).describe()
             return {name: value for name, value in planned.items() if name != "links"}
 
         assert set(drawn("lossy")) == {"loss"}
@@ -266,7 +269,7 @@ def test_how_links_are_disturbed() -> None:
 
 def test_a_single_node_has_no_links() -> None:
     with pytest.raises(NoTarget, match="no links between fewer than two nodes"):
-        PACKETS.plan("lossy-node", View(("n1",)), Random(0))
+        PACKETS.plan("lossy-node", ClusterView(("n1",)), Random(0))
 
 
 def test_only_a_quorum_s_links_that_are_all_clogged_are_brief() -> None:
@@ -274,7 +277,7 @@ def test_only_a_quorum_s_links_that_are_all_clogged_are_brief() -> None:
 
 
 def test_power_fails_at_once_or_after_so_many_effects() -> None:
-    view = View(FIVE, "n2")
+    view = ClusterView(FIVE, "n2")
     counts = {POWER.plan("at-work-one", view, Random(seed)).after_effects for seed in range(400)}
     assert counts == set(range(MOST_EFFECTS + 1))
     for variant in POWER.variants:
@@ -286,14 +289,14 @@ def test_power_fails_at_once_or_after_so_many_effects() -> None:
 
 @pytest.mark.parametrize("shape", ["bit-flip", "truncate"])
 def test_harm_is_done_to_a_minority(shape: str) -> None:
-    sizes = {len(DISK.plan(f"{shape}-minority", View(FIVE, "n2"), Random(seed)).targets) for seed in range(50)}
+    sizes = {len(DISK.plan(f"{shape}-minority", ClusterView(FIVE, "n2"), Random(seed)).targets) for seed in range(50)}
     assert sizes == {1, 2}
     with pytest.raises(NoTarget, match="too few sound copies"):
-        DISK.plan(f"{shape}-one", View(FIVE[:2]), Random(1))
+        DISK.plan(f"{shape}-one", ClusterView(FIVE[:2]), Random(1))
 
 
 def test_disks_that_are_slow_and_full() -> None:
-    view = View(FIVE, "n2")
+    view = ClusterView(FIVE, "n2")
     slow = DISK.plan("slow-all", view, Random(1))
     assert 0.02 <= slow.sync_s <= 0.8
     assert slow.targets == FIVE

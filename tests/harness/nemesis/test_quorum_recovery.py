@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from raftstorm.harness.nemesis.fault import View
+from raftstorm.harness.nemesis.fault import ClusterView
 from raftstorm.harness.nemesis.quorum_recovery import LEADS_NS, QuorumRecovery
 
 FIVE = ("n1", "n2", "n3", "n4", "n5")
-WHOLE = View(FIVE, "n1")
-NOBODY_LEADS = View(FIVE)
-TWO_DOWN = View(FIVE, "n1", frozenset({"n2", "n3"}))
-THREE_DOWN = View(FIVE, None, frozenset({"n2", "n3", "n4"}))
+WHOLE = ClusterView(FIVE, "n1")
+NOBODY_LEADS = ClusterView(FIVE)
+TWO_DOWN = ClusterView(FIVE, "n1", frozenset({"n2", "n3"}))
+THREE_DOWN = ClusterView(FIVE, None, frozenset({"n2", "n3", "n4"}))
 SECOND = 1_000_000_000
 
 
-def needed(*seen: tuple[float, View]) -> list[bool]:
+def needed(*seen: tuple[float, ClusterView]) -> list[bool]:
     """`seen`: when it was looked (seconds), and at what."""
     recovery = QuorumRecovery()
     return [recovery.needed(view, round(at_s * SECOND)) for at_s, view in seen]

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import NoTarget, View
-from raftstorm.harness.nemesis.grudges import components
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
+from raftstorm.harness.nemesis.link_sets import components
 from raftstorm.harness.nemesis.replace import FAULT, Replacement
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Replacements
 from raftstorm.harness.simulation.capabilities import capabilities
@@ -18,7 +18,7 @@ from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSyst
 from tests.harness.simulation.small import follower, lead, pass_time, run, started
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
-VIEW = View(NODES, leader="n2")
+VIEW = ClusterView(NODES, leader="n2")
 
 
 @pytest.mark.parametrize("variant", sorted(FAULT.variants))
@@ -31,9 +31,9 @@ def test_most_stay(variant: str) -> None:
 
 def test_where_most_cannot_stay() -> None:
     with pytest.raises(NoTarget, match="too few nodes would be left"):
-        FAULT.plan("one", View(("n1", "n2"), leader="n1"), Random(1))
+        FAULT.plan("one", ClusterView(("n1", "n2"), leader="n1"), Random(1))
     with pytest.raises(NoTarget):
-        FAULT.plan("leader", View(NODES), Random(1))
+        FAULT.plan("leader", ClusterView(NODES), Random(1))
 
 
 def test_exact() -> None:
@@ -72,7 +72,7 @@ async def write(cluster: SimulatedCluster, count: int) -> None:
 
 
 def proven(evidence: Evidence) -> Evidence:
-    assert evidence.effective, evidence.trouble
+    assert evidence.effective, evidence.reason
     return evidence
 
 
@@ -113,7 +113,7 @@ def test_where_it_cannot_be_taken_out_its_data_stay() -> None:
         cluster.machines[other].kill()
     lost = run(cluster, spares.lose("f1", [name]))
     assert not lost.effective
-    assert lost.trouble
+    assert lost.reason
     assert cluster.machines[name].disk.read() != {}
     for other in others[:2]:
         cluster.machines[other].start()
@@ -156,7 +156,7 @@ def test_a_node_is_not_wiped_while_somebody_still_takes_it_for_a_member() -> Non
     pass_time(cluster, 1)
     lost = run(cluster, spares.lose("f3", [holder]))
     assert not lost.effective
-    assert "may still count" in (lost.trouble or "")
+    assert "may still count" in (lost.reason or "")
     assert cluster.machines[holder].disk.read() != {}
     run(cluster, spares.replace("f3", [holder]))
     assert cluster.safety.violation is None
@@ -167,5 +167,5 @@ def test_all_together_are_a_minority() -> None:
     spares = replacements(cluster)
     names = [machine.name for machine in cluster.running if machine is not cluster.leader]
     proven(run(cluster, spares.lose("f1", names[:2])))
-    assert "are not a minority" in (run(cluster, spares.lose("f2", names[2:3])).trouble or "")
+    assert "are not a minority" in (run(cluster, spares.lose("f2", names[2:3])).reason or "")
     assert cluster.machines[names[2]].node is not None

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import NoTarget, View
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
 from raftstorm.harness.nemesis.reset import EVERY_S, FAULT, Resetting
 from raftstorm.harness.node.capabilities import Link
 
 NODES = ("n1", "n2", "n3")
-VIEW = View(NODES, leader="n2")
+VIEW = ClusterView(NODES, leader="n2")
 LINKS = {"everywhere": {6}, "node": {4}, "link": {1}, "groups": {2, 4}}
 """How many, of three nodes."""
 
@@ -31,7 +31,7 @@ def test_where_and_how_often(variant: str) -> None:
 
 def test_one_node_has_no_connections() -> None:
     with pytest.raises(NoTarget):
-        FAULT.plan("node", View(("n1",)), Random(1))
+        FAULT.plan("node", ClusterView(("n1",)), Random(1))
 
 
 def test_exact() -> None:

@@ -13,7 +13,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import FaultKind, View
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind
 from raftstorm.harness.nemesis.shell_fault import ShellFault
 from raftstorm.harness.run.config.selection import resolve_faults
 from tests.command import command
@@ -21,7 +21,7 @@ from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import FAULT, Check, Site, denied, on_one_local, proven
 from tests.plugin import install_from
 
-VIEW = View(("n1", "n2", "n3"), "n2")
+VIEW = ClusterView(("n1", "n2", "n3"), "n2")
 on_linux = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 on_two_processors = pytest.mark.skipif(
     platform.system() != "Linux" or not {0, 1} <= os.sched_getaffinity(0), reason="the example takes two processors"

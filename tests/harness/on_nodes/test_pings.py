@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.on_nodes.packets.pings import Train, answer, checksum, request
 
 LATE = 60.0
@@ -14,7 +14,7 @@ LATE = 60.0
 
 def train(answers: list[tuple[int, float]], sent: int = 10, **hindrance: Any) -> Train:
     """Pings a second apart; `answers`: the ping, and how long its answer took."""
-    made = Train(Hindrance(**hindrance))
+    made = Train(Impairment(**hindrance))
     for number in range(sent):
         made.send(float(number))
     for number, took_s in sorted(answers, key=lambda one: one[0] + one[1]):

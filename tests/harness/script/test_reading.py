@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import Begin, End, Timed
+from raftstorm.harness.nemesis import Begin, End, ScheduledCommand
 from raftstorm.harness.script import Bounds, Script, ScriptedFault, read_script, write_script
 from tests.paths import ROOT
 
@@ -75,10 +75,10 @@ def test_faults_and_operations(tmp_path: Path) -> None:
 
 def test_commands_come_in_the_order_of_times_and_ends_before_begins(tmp_path: Path) -> None:
     assert read(tmp_path, WHOLE).commands() == [
-        Timed(1.5, Begin("f1", "kill", insist=True, exact={"nodes": ["n3", "n1"]})),
-        Timed(4.0, End("f1")),
-        Timed(4.0, Begin("f2", "partition", "isolate-leader", insist=True)),
-        Timed(6.5, End("f2")),
+        ScheduledCommand(1.5, Begin("f1", "kill", insist=True, exact={"nodes": ["n3", "n1"]})),
+        ScheduledCommand(4.0, End("f1")),
+        ScheduledCommand(4.0, Begin("f2", "partition", "isolate-leader", insist=True)),
+        ScheduledCommand(6.5, End("f2")),
     ]
 
 

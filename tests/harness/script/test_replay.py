@@ -12,7 +12,8 @@ from raftstorm.checkers.history import History, decode
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
-from raftstorm.harness.nemesis import Command, Nemesis, Stop, Timed, draw_schedule, feed, load_kinds
+from raftstorm.harness.nemesis import Command, Nemesis, ScheduledCommand, Stop, generate_schedule, load_kinds
+from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
@@ -56,11 +57,13 @@ def play(folder: Path, seed: int, script: Script | None = None) -> Played:
         async def run() -> tuple[int, int]:
             await world.sleep(BEGINS_S)
             begins_ns = world.now()
-            drawn = draw_schedule(world.random("nemesis"), KINDS, time_limit_s=EXPERIMENT.time_limit, interval_s=3.0)
+            drawn = generate_schedule(
+                world.random("nemesis"), KINDS, time_limit_s=EXPERIMENT.time_limit, interval_s=3.0
+            )
             queue: Queue[Command] = Queue(world)
             hunting = world.spawn(nemesis.run(queue), name="nemesis")
-            commands: list[Timed] = drawn if script is None else script.commands()
-            feeding = world.spawn(feed(world, commands, queue.put), name="feed")
+            commands: list[ScheduledCommand] = drawn if script is None else script.commands()
+            feeding = world.spawn(play_schedule(world, commands, queue.put), name="feed")
             await interpreter.run(workload_mix.main(begins_ns))
             ends_ns = world.now()
             feeding.cancel()

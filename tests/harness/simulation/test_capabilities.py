@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.node.capabilities import Capabilities, DiskFailure, Evidence, Harm, Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, Link
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
@@ -31,19 +31,19 @@ class Stage:
     def do(self, coroutine: Coroutine[Any, Any, Evidence]) -> Evidence:
         evidence = run(self.cluster, coroutine)
         assert isinstance(evidence, Evidence)
-        assert (evidence.trouble is None) == evidence.effective
+        assert (evidence.reason is None) == evidence.effective
         return evidence
 
     def works(self, coroutine: Coroutine[Any, Any, Evidence]) -> dict[str, Any]:
         evidence = self.do(coroutine)
-        assert evidence.effective, evidence.trouble
+        assert evidence.effective, evidence.reason
         return dict(evidence.details)
 
     def fails(self, coroutine: Coroutine[Any, Any, Evidence]) -> str:
         evidence = self.do(coroutine)
         assert not evidence.effective
-        assert evidence.trouble is not None
-        return evidence.trouble
+        assert evidence.reason is not None
+        return evidence.reason
 
 
 @pytest.fixture
@@ -101,7 +101,7 @@ def test_a_restart_waits_until_the_node_takes_part(stage: Stage) -> None:
 def test_failed_start_is_reported(stage: Stage) -> None:
     assert stage.processes is not None
     stage.works(stage.processes.kill(["n2"]))
-    assert stage.cluster.machines["n2"].disk.harm(Harm.BIT_FLIP, Random(1)) is not None
+    assert stage.cluster.machines["n2"].disk.harm(Corruption.BIT_FLIP, Random(1)) is not None
     assert stage.fails(stage.processes.restart(["n2"])) == "n2 refuses to start from its disk"
 
 
@@ -128,26 +128,26 @@ def test_offsets_of_clocks_add_up(stage: Stage) -> None:
 
 def test_a_disturbance_is_read_from_the_link(stage: Stage) -> None:
     assert stage.packets is not None
-    details = stage.works(stage.packets.disturb("f1", [THERE], Hindrance(loss=0.2, delay_s=0.1)))
+    details = stage.works(stage.packets.impair("f1", [THERE], Impairment(loss=0.2, delay_s=0.1)))
     assert details == {"n1->n2": {"loss": 0.2, "delay_s": 0.1, "clogged": False}}
     assert stage.cluster.network.direction(*THERE).hindrance.delay_s == pytest.approx(0.1)
     assert stage.fails(stage.packets.verify_healed()) == "what n1 sends to n2 is disturbed"
-    stage.works(stage.packets.holds("f1"))
-    assert stage.works(stage.packets.calm("f1"))["n1->n2"] == {"clogged": False}
+    stage.works(stage.packets.verify_active("f1"))
+    assert stage.works(stage.packets.heal("f1"))["n1->n2"] == {"clogged": False}
     stage.works(stage.packets.verify_healed())
 
 
 def test_link_impairments_combine(stage: Stage) -> None:
     assert stage.packets is not None
-    stage.works(stage.packets.disturb("f1", [THERE], Hindrance(loss=0.2)))
-    stage.works(stage.packets.disturb("f2", [THERE, BACK], Hindrance(duplicate=0.3)))
-    stage.works(stage.packets.disturb("f3", [THERE], Hindrance(clogged=True)))
+    stage.works(stage.packets.impair("f1", [THERE], Impairment(loss=0.2)))
+    stage.works(stage.packets.impair("f2", [THERE, BACK], Impairment(duplicate=0.3)))
+    stage.works(stage.packets.impair("f3", [THERE], Impairment(clogged=True)))
     now = stage.cluster.network.direction(*THERE).hindrance
     assert (now.loss, now.duplicate) == pytest.approx((0.2, 0.3))
-    assert stage.works(stage.packets.calm("f2"))["n1->n2"] == {"loss": 0.2, "clogged": True}
-    assert stage.works(stage.packets.calm("f1"))["n1->n2"] == {"clogged": True}
+    assert stage.works(stage.packets.heal("f2"))["n1->n2"] == {"loss": 0.2, "clogged": True}
+    assert stage.works(stage.packets.heal("f1"))["n1->n2"] == {"clogged": True}
     assert stage.fails(stage.packets.verify_healed()) == "what n1 sends to n2 is disturbed"
-    stage.works(stage.packets.calm("f3"))
+    stage.works(stage.packets.heal("f3"))
     stage.works(stage.packets.verify_healed())
 
 
@@ -187,7 +187,7 @@ def test_a_slow_disk(stage: Stage) -> None:
     stage.works(stage.disks.slow(["n1"], 0.5))
     assert machine.speed.sync_s == 0.5
     assert stage.fails(stage.disks.verify_healed()) == "n1's disk is not repaired"
-    stage.works(stage.disks.mend(["n1"]))
+    stage.works(stage.disks.repair(["n1"]))
     assert machine.speed == machine.usual_speed
     stage.works(stage.disks.verify_healed())
 
@@ -202,7 +202,7 @@ def test_disk_failure_stops_the_node_until_repair(stage: Stage, failure: DiskFai
     machine.give(lambda node, clocks: node.client_line(1, REQUEST, clocks))
     pass_time(stage.cluster, 1)
     assert not machine.runs
-    stage.works(stage.disks.mend([machine.name]))
+    stage.works(stage.disks.repair([machine.name]))
     assert machine.runs
     stage.works(stage.disks.verify_healed())
     stage.works(stage.processes.verify_healed())
@@ -214,7 +214,7 @@ def test_a_disk_that_cannot_be_read_keeps_its_node_from_starting(stage: Stage) -
     assert stage.works(stage.disks.fail(["n2"], DiskFailure.READS))["n2"]["starts"] is False
     assert not machine.runs
     assert "ERROR   files: the process ends" in machine.log[-1]
-    stage.works(stage.disks.mend(["n2"]))
+    stage.works(stage.disks.repair(["n2"]))
     assert machine.runs
     stage.works(stage.disks.verify_healed())
 
@@ -233,14 +233,14 @@ def test_power_that_fails_in_the_middle_of_a_sync_leaves_a_part_of_it(stage: Sta
 
 def test_a_flipped_bit_is_found_when_the_node_recovers(stage: Stage) -> None:
     assert stage.disks is not None
-    details = stage.works(stage.disks.harm(["n1"], Harm.BIT_FLIP))
+    details = stage.works(stage.disks.corrupt(["n1"], Corruption.BIT_FLIP))
     assert details["n1"]["starts"] is False
     machine = stage.cluster.machines["n1"]
     assert not machine.runs
     assert "ERROR    storage: the node must not start" in machine.log[-1]
     assert stage.fails(stage.disks.verify_healed()) == "n1's disk is not repaired"
-    assert stage.fails(stage.disks.harm(["n2"], Harm.BIT_FLIP)).startswith("n1, n2 would be damaged together")
-    stage.works(stage.disks.mend(["n1"]))
+    assert stage.fails(stage.disks.corrupt(["n2"], Corruption.BIT_FLIP)).startswith("n1, n2 would be damaged together")
+    stage.works(stage.disks.repair(["n1"]))
     assert machine.runs
     stage.works(stage.disks.verify_healed())
 
@@ -250,7 +250,7 @@ def test_starting_from_a_corrupt_disk_is_logged(stage: Stage, monkeypatch: pytes
     assert stage.disks is not None
     sound = Disk.read(stage.cluster.machines["n1"].disk)
     monkeypatch.setattr(stage.cluster.machines["n1"].disk, "read", lambda: sound)
-    assert stage.works(stage.disks.harm(["n1"], Harm.BIT_FLIP))["n1"]["starts"] is True
+    assert stage.works(stage.disks.corrupt(["n1"], Corruption.BIT_FLIP))["n1"]["starts"] is True
     assert "CRITICAL storage: started from a disk that was harmed (bit-flip)" in stage.cluster.machines["n1"].log[-1]
 
 
@@ -259,4 +259,7 @@ def test_bit_flip_needs_durable_data(stage: Stage) -> None:
     machine = stage.cluster.machines["n1"]
     machine.kill()
     machine.disk = Disk(Random(1))
-    assert stage.fails(stage.disks.harm(["n1"], Harm.BIT_FLIP)) == "n1: there is no file that could be damaged that way"
+    assert (
+        stage.fails(stage.disks.corrupt(["n1"], Corruption.BIT_FLIP))
+        == "n1: there is no file that could be damaged that way"
+    )

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.node.capabilities import DiskFailure, Harm, Stored
+from raftstorm.harness.node.capabilities import Corruption, DiskFailure, FileKind
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk import SECTOR_BYTES, Disk, DiskError
 from raftstorm.harness.simulation.machine import Machine
@@ -205,19 +205,19 @@ def killed_with_a_log(cluster: SimulatedCluster) -> Machine:
     return machine
 
 
-@pytest.mark.parametrize("stored", Stored)
-@pytest.mark.parametrize("harm", Harm)
+@pytest.mark.parametrize("stored", FileKind)
+@pytest.mark.parametrize("harm", Corruption)
 @pytest.mark.parametrize("seed", range(12))
-def test_recovery_refuses_corruption_until_repair(seed: int, harm: Harm, stored: Stored) -> None:
+def test_recovery_refuses_corruption_until_repair(seed: int, harm: Corruption, stored: FileKind) -> None:
     """A log of one segment, or of several."""
-    segment_bytes = 200 if seed % 2 or harm is Harm.TRUNCATION else 1 << 20
+    segment_bytes = 200 if seed % 2 or harm is Corruption.TRUNCATION else 1 << 20
     machine = killed_with_a_log(started(3, seed=seed, snapshot_every_entries=12, segment_bytes=segment_bytes))
     sound = machine.disk.read()
     damage = machine.disk.harm(harm, Random(seed), [RaftSystem.files[stored]])
     assert damage is not None
-    assert (damage.file == "snapshot") == (stored is Stored.SNAPSHOT)
+    assert (damage.file == "snapshot") == (stored is FileKind.SNAPSHOT)
     before, after = sound[damage.file], machine.disk.read()[damage.file]
-    if harm is Harm.TRUNCATION:
+    if harm is Corruption.TRUNCATION:
         assert after == before[: damage.byte] != before
     else:
         assert [at for at in range(len(before)) if before[at] != after[at]] == [damage.byte]
@@ -237,7 +237,7 @@ def write(machine: object, number: int) -> None:
 
 
 def test_empty_disk_cannot_be_corrupted() -> None:
-    for harm in Harm:
+    for harm in Corruption:
         assert Disk(Random(1)).harm(harm, Random(1)) is None
         assert disk(1, handed=b"h").harm(harm, Random(1)) is None
         assert disk(1, durable=b"only").harm(harm, Random(1)) is None
@@ -249,11 +249,11 @@ def test_bit_flip_avoids_the_last_batch() -> None:
         longer = disk(seed, durable=b"old")
         longer.write("log", b"newer")
         longer.synced("log", longer.begin_sync("log"))
-        damage = longer.harm(Harm.BIT_FLIP, Random(seed))
+        damage = longer.harm(Corruption.BIT_FLIP, Random(seed))
         assert damage is not None
         hit.add(damage.byte)
         longer.write("log", b"torn")
         longer.begin_sync("log")
         longer.lose_power("log")
-        assert longer.harm(Harm.BIT_FLIP, Random(seed)) is None
+        assert longer.harm(Corruption.BIT_FLIP, Random(seed)) is None
     assert hit == {0, 1, 2}

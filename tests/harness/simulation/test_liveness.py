@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.harness.node.capabilities import Link, Membership
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.liveness import LivenessMonitor
@@ -95,7 +95,7 @@ def test_an_answer_that_comes_late_is_an_answer() -> None:
     name, timeout_s = lead(cluster).name, lead(cluster).config.election_timeout_s
     others = [other for other in cluster.names if other != name]
     for other in others:
-        cluster.network.hinder(Link(other, name), Hindrance(slow=0.8, slow_s=12 * timeout_s))
+        cluster.network.hinder(Link(other, name), Impairment(slow=0.8, slow_s=12 * timeout_s))
     pass_time(cluster, 12 * timeout_s)
     for other in others:
         cluster.machines[other].kill()

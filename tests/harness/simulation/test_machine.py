@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.node.capabilities import DiskFailure, Harm
+from raftstorm.harness.node.capabilities import Corruption, DiskFailure
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.world.virtual import NS
@@ -215,7 +215,7 @@ def test_a_disk_that_is_refused(damaged: bool, level: str) -> None:
     cluster = started()
     machine = lead(cluster)
     machine.kill()
-    assert machine.disk.harm(Harm.BIT_FLIP, cluster.world.random("flips")) is not None
+    assert machine.disk.harm(Corruption.BIT_FLIP, cluster.world.random("flips")) is not None
     machine.damaged = damaged
     assert not machine.start()
     assert f"{level:8} storage: the node must not start" in machine.log[-1]

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.bundled import messages as codec
 from raftstorm.harness.simulation.network import DELAY_S, FREE, Network
 from raftstorm.harness.world.virtual import NS, VirtualWorld
@@ -139,7 +139,7 @@ def test_two_clogs_of_one_link_hold_until_both_are_lifted() -> None:
 @pytest.mark.parametrize(("loss", "least", "most"), [(1.0, 0, 0), (0.5, 400, 600), (0.0, 1000, 1000)])
 def test_loss(loss: float, least: int, most: int) -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Hindrance(loss=loss))
+    pair.network.hinder(THERE, Impairment(loss=loss))
     pair.send(*range(1000))
     pair.wait(10)
     assert least <= len(pair.arrived) <= most
@@ -149,7 +149,7 @@ def test_loss(loss: float, least: int, most: int) -> None:
 
 def test_duplication_is_directed() -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Hindrance(duplicate=1.0))
+    pair.network.hinder(THERE, Impairment(duplicate=1.0))
     pair.send(1, 2)
     pair.send(3, link=BACK)
     pair.wait(1)
@@ -158,7 +158,7 @@ def test_duplication_is_directed() -> None:
 
 def test_slow_messages_are_overtaken() -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Hindrance(slow=0.3, slow_s=1.0))
+    pair.network.hinder(THERE, Impairment(slow=0.3, slow_s=1.0))
     for number in range(200):
         pair.send(number)
         pair.wait(0.01)
@@ -169,7 +169,7 @@ def test_slow_messages_are_overtaken() -> None:
 
 def test_a_slow_link_delays_and_keeps_the_order() -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Hindrance(delay_s=0.199))
+    pair.network.hinder(THERE, Impairment(delay_s=0.199))
     pair.send(1, 2, 3)
     pair.wait(0.09)
     assert pair.arrived == []

@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness import plugins
-from raftstorm.harness.nemesis.exact import WAITING
+from raftstorm.harness.nemesis.details import WAITING
 from raftstorm.results.store import find
 from tests.command import command
 

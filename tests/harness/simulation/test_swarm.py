@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness.nemesis.commands import load_kinds
-from raftstorm.harness.nemesis.fault import View
+from raftstorm.harness.nemesis.fault import ClusterView
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.simulate import simulate
@@ -41,10 +41,10 @@ def test_some_runs_have_a_theme() -> None:
 
 
 def test_a_kind_with_some_variants_is_the_kind_otherwise() -> None:
-    view = View(("n1", "n2", "n3"), "n1")
+    view = ClusterView(("n1", "n2", "n3"), "n1")
     for name, kind in KINDS.items():
         variant = next(iter(kind.variants))
-        some = swarm.SomeVariants(kind, (variant,))
+        some = swarm.VariantSubset(kind, (variant,))
         assert (some.name, some.needs, some.exclusive) == (name, kind.needs, kind.exclusive)
         assert some.variants == {variant: kind.variants[variant]}
         planned = some.plan(variant, view, Random(1))

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness.nemesis.commands import Begin, End
-from raftstorm.harness.nemesis.schedule import Timed, turned
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, turned
 from raftstorm.harness.world.streams import Fork, parse_fork
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -82,11 +82,11 @@ def test_a_stream_drawn_from_another_is_forked_with_it() -> None:
     assert child.random() != other.random()
 
 
-def spans(*faults: tuple[str, float, float]) -> list[Timed]:
+def spans(*faults: tuple[str, float, float]) -> list[ScheduledCommand]:
     return [
         timed
         for name, begin_s, end_s in faults
-        for timed in (Timed(begin_s, Begin(name, "kill", "one")), Timed(end_s, End(name)))
+        for timed in (ScheduledCommand(begin_s, Begin(name, "kill", "one")), ScheduledCommand(end_s, End(name)))
     ]
 
 

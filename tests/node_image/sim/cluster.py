@@ -9,7 +9,7 @@ from itertools import permutations
 from typing import Any
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import Feed, Machine, Oscillator
 from raftstorm.harness.simulation.network import DELAY_S, FREE
@@ -46,7 +46,7 @@ class Cluster(SimulatedCluster):
     def links(self) -> list[Link]:
         return [Link(*pair) for pair in permutations(self.names, 2)]
 
-    def hinder(self, hindrance: Hindrance) -> None:
+    def hinder(self, hindrance: Impairment) -> None:
         """All links, and clients."""
         self.hindrance = hindrance
         for link in self.links:

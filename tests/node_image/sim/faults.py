@@ -7,14 +7,14 @@ from collections.abc import Callable
 from typing import Final
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.machine import SOUND, DiskSpeed, Machine
 from raftstorm.harness.simulation.network import FREE
 from raftstorm.node_image.driver.node import Node
 from tests.node_image.sim.cluster import Cluster
 from tests.node_image.sim.operator import Operator
 
-FOUL: Final = Hindrance(loss=0.1, duplicate=0.1, slow=0.15, slow_s=0.3)
+FOUL: Final = Impairment(loss=0.1, duplicate=0.1, slow=0.15, slow_s=0.3)
 
 
 class Faults:

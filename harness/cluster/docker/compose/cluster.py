@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from raftstorm.harness.cluster.awaiting import all_of
 from raftstorm.harness.cluster.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
 from raftstorm.harness.cluster.docker.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.cluster.docker.compose.images import Image
@@ -16,7 +17,6 @@ from raftstorm.harness.cluster.docker.compose.server import ContainerServer
 from raftstorm.harness.cluster.docker.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.cluster.docker.compose.volumes import COPY_TO_DISK, SYNC_DISK, Volumes
 from raftstorm.harness.cluster.docker.shared_mounts import create_shared_mount
-from raftstorm.harness.cluster.together import all_of
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.node import Address
 from raftstorm.harness.node.capabilities import Capabilities

@@ -15,7 +15,7 @@ from raftstorm.harness.cluster.docker.engine import connect, told
 from raftstorm.harness.cluster.docker.image.base import find_base, present
 from raftstorm.harness.cluster.docker.image.bootstrap import Progress
 from raftstorm.harness.cluster.docker.image.context import BuildContext, build_context, variant_context
-from raftstorm.harness.cluster.own_folder import own_folder
+from raftstorm.harness.cluster.private_directory import own_folder
 from raftstorm.harness.errors import BadInput, CannotRun
 
 REPOSITORY: Final = "raftstorm/node"

@@ -14,8 +14,8 @@ import msgspec
 from raftstorm.harness.cluster.local.relay import commands
 from raftstorm.harness.cluster.local.relay.commands import Begin, Command, Done, Pairs, PathState, Request
 from raftstorm.harness.cluster.local.relay.connection import Connection, Patience, Side, Sign
-from raftstorm.harness.cluster.local.relay.owners import Owners
 from raftstorm.harness.cluster.local.relay.paths import Path
+from raftstorm.harness.cluster.local.relay.socket_owners import Owners
 
 HOST: Final = "127.0.0.1"
 OPEN: Final = "open"

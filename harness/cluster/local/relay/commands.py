@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from raftstorm.harness.cluster.local.relay.paths import Held
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 
 
 class Seat(msgspec.Struct, kw_only=True):
@@ -51,7 +51,7 @@ class Heal(msgspec.Struct, tag=True):
 class Slow(msgspec.Struct, tag=True):
     fault: str
     links: Pairs
-    impairment: Hindrance
+    impairment: Impairment
 
 
 class Reset(msgspec.Struct, tag=True):
@@ -78,7 +78,7 @@ class PathState(msgspec.Struct, kw_only=True):
     source: str
     target: str
     cuts: dict[str, Held]
-    hindrances: dict[str, Hindrance]
+    hindrances: dict[str, Impairment]
     connections: int
     resets: int
     """The number of connections that the relay has reset on this path."""

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.on_nodes.hindrance import Hindrance, together
+from raftstorm.harness.on_nodes.impairment import Impairment, combine
 
 now: Final = time.monotonic
 
@@ -28,7 +28,7 @@ class Path:
 
     random: Random
     cuts: dict[str, Held] = field(default_factory=dict)
-    hindrances: dict[str, Hindrance] = field(default_factory=dict)
+    hindrances: dict[str, Impairment] = field(default_factory=dict)
     waiting: set[Callable[[], None]] = field(default_factory=set)
     passed_bytes: int = 0
     resets: int = 0
@@ -42,7 +42,7 @@ class Path:
 
     @property
     def open(self) -> bool:
-        return not self.cuts and not together(self.hindrances.values()).clogged
+        return not self.cuts and not combine(self.hindrances.values()).clogged
 
     def cut(self, fault: str) -> None:
         self.cuts.setdefault(fault, Held())
@@ -52,7 +52,7 @@ class Path:
         self.cuts.pop(fault, None)
         self._changed()
 
-    def hinder(self, fault: str, impairment: Hindrance) -> None:
+    def hinder(self, fault: str, impairment: Impairment) -> None:
         self.hindrances[fault] = impairment
         self._changed()
 
@@ -65,7 +65,7 @@ class Path:
         at = now()
         if not self.hindrances:
             return at
-        impairment = together(self.hindrances.values())
+        impairment = combine(self.hindrances.values())
         if impairment.bytes_per_s:
             at = self._free_at = max(at, self._free_at) + size / impairment.bytes_per_s
         self.delayed_bytes += size

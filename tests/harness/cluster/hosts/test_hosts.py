@@ -19,12 +19,12 @@ from raftstorm.harness.cluster import owner
 from raftstorm.harness.cluster.hosts import cleanup
 from raftstorm.harness.cluster.hosts.cleanup import clean_hosts
 from raftstorm.harness.cluster.hosts.cluster import HostsCluster
+from raftstorm.harness.cluster.hosts.connections import HostConnections
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
-from raftstorm.harness.cluster.hosts.lines import Lines
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 from tests.answering import answering
@@ -87,9 +87,9 @@ def test_up_and_down_leaves_nothing(machines: Hosts, name: str, user: str, needs
             assert first.layout.data.startswith(f"{base}/{name}-")
             assert cluster.shell_command(first).endswith(f"{user}@127.0.0.1")
             shifted = await able.clocks.shift("f1", {"h1": 60.0})
-            assert shifted.effective, shifted.trouble
+            assert shifted.effective, shifted.reason
             killed = await able.processes.kill(["h1", "h2"])
-            assert killed.effective, killed.trouble
+            assert killed.effective, killed.reason
             assert (await able.processes.restart(["h1"])).effective
 
     before = machines.states()
@@ -110,9 +110,9 @@ def test_partitions_use_only_the_runs_chains(machines: Hosts, name: str) -> None
             assert network is not None
             fault = "a-fault-of-a-long-name-given-by-a-person"
             cut = await network.cut(fault, [Link("h2", "h1"), Link("h1", "h2")])
-            assert cut.effective, cut.trouble
+            assert cut.effective, cut.reason
             again = await network.cut("f1", [Link("h2", "h1")])
-            assert again.effective, again.trouble
+            assert again.effective, again.reason
             assert await SYSTEM.status(world, cluster.nodes[0], timeout_s=10.0) is not None
             dial = (
                 f"python3 -c 'import socket; socket.create_connection((\"{machines.machines[1].address}\", 8000), 5)'"
@@ -120,7 +120,7 @@ def test_partitions_use_only_the_runs_chains(machines: Hosts, name: str) -> None
             assert (await cluster.nodes[0].control.run(dial)).exit_code == 0, "what is not the nodes' own talk passes"
             assert not (await network.verify_healed()).effective
             for healed in (await network.heal(fault), await network.heal("f1"), await network.verify_healed()):
-                assert healed.effective, healed.trouble
+                assert healed.effective, healed.reason
             await network.cut("f2", [Link("h2", "h1")])  # goes with the cluster
 
     asyncio.run(main())
@@ -297,10 +297,10 @@ def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) 
             assert able.network is None
             assert able.packets is not None
             there = [Link("h2", "h1")]
-            slow = await able.packets.disturb("f1", there, Hindrance(delay_s=0.2))
-            assert slow.effective, slow.trouble
-            lossy = await able.packets.disturb("f2", [*there, Link("h1", "h2")], Hindrance(loss=1.0))
-            assert lossy.effective, lossy.trouble
+            slow = await able.packets.impair("f1", there, Impairment(delay_s=0.2))
+            assert slow.effective, slow.reason
+            lossy = await able.packets.impair("f2", [*there, Link("h1", "h2")], Impairment(loss=1.0))
+            assert lossy.effective, lossy.reason
             assert await SYSTEM.status(world, cluster.nodes[0], timeout_s=10.0) is not None
             dial = (
                 f"python3 -c 'import socket; socket.create_connection((\"{machines.machines[1].address}\", 8000), 5)'"
@@ -308,13 +308,13 @@ def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) 
             assert (await cluster.nodes[0].control.run(dial)).exit_code == 0, "what is not the nodes' own talk passes"
             for fault in ("f1", "f2"):
                 found = await able.packets.verify_healed()
-                assert f"-{fault}" in str(found.trouble)
-                assert "raftstorm-f1" not in str(found.trouble)
-                calm = await able.packets.calm(fault)
-                assert calm.effective, calm.trouble
+                assert f"-{fault}" in str(found.reason)
+                assert "raftstorm-f1" not in str(found.reason)
+                calm = await able.packets.heal(fault)
+                assert calm.effective, calm.reason
             healed = await able.packets.verify_healed()
-            assert healed.effective, healed.trouble
-            assert (await able.packets.disturb("f3", there, Hindrance(loss=0.5))).effective
+            assert healed.effective, healed.reason
+            assert (await able.packets.impair("f3", there, Impairment(loss=0.5))).effective
 
     asyncio.run(main())
     assert machines.changes(before) == []
@@ -366,9 +366,9 @@ def test_ssh_agent_keys(machines: Hosts, name: str, tmp_path: Path, monkeypatch:
         named = Path(machines.inventory(name="named.toml", key=str(tmp_path / "id.pub")))
         (tmp_path / "id.pub").write_text(public_text(machines.client_key))
         with pytest.raises(CannotRun, match=r"Host h1: no SSH agent holds the 'key' \S+/id\.pub: add it"):
-            Lines(read_inventory(str(named)).hosts)
+            HostConnections(read_inventory(str(named)).hosts)
         add_key(tmp_path / "id", private_text(machines.client_key))
-        lines = Lines(read_inventory(str(named)).hosts)
+        lines = HostConnections(read_inventory(str(named)).hosts)
         assert [len(control._endpoint.client_keys) for control in lines.controls.values()] == [1, 1]
         asyncio.run(lines.close())
         asyncio.run(main())

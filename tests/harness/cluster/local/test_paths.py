@@ -12,7 +12,7 @@ from raftstorm.harness.cluster.local.packets import LocalPackets
 from raftstorm.harness.cluster.local.relay import paths
 from raftstorm.harness.cluster.local.relay.paths import Path
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.world.real import RealWorld
 
@@ -26,9 +26,9 @@ def path(monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_delays_add_up_and_the_lowest_bandwidth_wins(path: Path) -> None:
     assert path.arrives_at(1000) == 100.0
-    path.hinder("f1", Hindrance(delay_s=0.5))
-    path.hinder("f2", Hindrance(delay_s=0.25, bytes_per_s=1000.0))
-    path.hinder("f3", Hindrance(bytes_per_s=500.0))
+    path.hinder("f1", Impairment(delay_s=0.5))
+    path.hinder("f2", Impairment(delay_s=0.25, bytes_per_s=1000.0))
+    path.hinder("f3", Impairment(bytes_per_s=500.0))
     assert path.arrives_at(1000) == 100.0 + 2.0 + 0.75
     assert path.arrives_at(500) == 100.0 + 3.0 + 0.75, "it waits until what came before is through"
     assert path.delayed_bytes == 1500
@@ -38,7 +38,7 @@ def test_delays_add_up_and_the_lowest_bandwidth_wins(path: Path) -> None:
 
 
 def test_jitter_varies_the_delay(path: Path) -> None:
-    path.hinder("f1", Hindrance(delay_s=0.2, jitter_s=0.1))
+    path.hinder("f1", Impairment(delay_s=0.2, jitter_s=0.1))
     late = {path.arrives_at(1) - 100.0 for _ in range(100)}
     assert 0.1 <= min(late) < 0.15
     assert 0.25 < max(late) <= 0.3
@@ -49,7 +49,7 @@ def test_a_path_is_open_when_nothing_closes_it(path: Path) -> None:
     path.waiting.add(lambda: woken.append(path.open))
     path.cut("f1")
     path.cut("f2")
-    path.hinder("f3", Hindrance(clogged=True))
+    path.hinder("f3", Impairment(clogged=True))
     path.hold(7, dial=True)
     assert (path.cuts["f1"].bytes, path.cuts["f2"].dials) == (7, 1)
     for lift in (lambda: path.heal("f1"), lambda: path.heal("f2"), lambda: path.calm("f3")):
@@ -62,9 +62,9 @@ def test_a_path_is_open_when_nothing_closes_it(path: Path) -> None:
 def test_packet_level_impairments_are_rejected() -> None:
     nobody: Any = None  # nothing is told to a relay
     packets = LocalPackets(RealWorld(1), [], nobody, {})
-    evidence = asyncio.run(packets.disturb("f1", [Link("n1", "n2")], Hindrance(loss=0.1, corrupt=0.2, delay_s=1.0)))
+    evidence = asyncio.run(packets.impair("f1", [Link("n1", "n2")], Impairment(loss=0.1, corrupt=0.2, delay_s=1.0)))
     assert not evidence.effective
-    assert "they have no loss and corrupt" in str(evidence.trouble)
+    assert "they have no loss and corrupt" in str(evidence.reason)
 
 
 def test_local_runs_use_only_supported_variants() -> None:

@@ -113,7 +113,7 @@ class Members:
 
 
 def effective(evidence: Evidence) -> dict[str, Any]:
-    assert evidence.effective, evidence.trouble
+    assert evidence.effective, evidence.reason
     return evidence.details
 
 
@@ -123,7 +123,7 @@ def test_a_removed_node_rejoins_as_a_new_member(name: str) -> None:
     others = [other for other in NAMES if other != name]
     assert effective(cluster.run(cluster.membership.remove("f1", [name]))) == {"members": others}
     assert list(cluster.ids) == others
-    assert "not ['n1', 'n2', 'n3']" in str(cluster.run(cluster.membership.verify_healed()).trouble)
+    assert "not ['n1', 'n2', 'n3']" in str(cluster.run(cluster.membership.verify_healed()).reason)
     for _ in range(2):
         assert effective(cluster.run(cluster.membership.restore("f1"))) == {"members": list(NAMES)}
     assert cluster.ids[name] == 100
@@ -145,9 +145,9 @@ def test_the_last_voter_stays_until_another_is_promoted() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n3"])))
     cluster.troubles[PROMOTE] = [BEHIND] * 999
-    assert "learner-behind" in str(cluster.run(cluster.membership.restore("f1")).trouble)
+    assert "learner-behind" in str(cluster.run(cluster.membership.restore("f1")).reason)
     assert cluster.learner == "n3"
-    assert "learner-behind" in str(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])).trouble)
+    assert "learner-behind" in str(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])).reason)
     del cluster.troubles[PROMOTE]
     effective(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])))
     assert (list(cluster.ids), cluster.leader) == (["n3"], "n3")
@@ -159,14 +159,14 @@ def test_overlapping_removals_must_both_end() -> None:
     effective(cluster.run(cluster.membership.remove("f2", ["n2", "n3"])))
     assert effective(cluster.run(cluster.membership.restore("f2"))) == {"members": ["n1", "n3"]}
     assert effective(cluster.run(cluster.membership.restore("f1"))) == {"members": list(NAMES)}
-    assert cluster.run(cluster.membership.remove("f3", NAMES)).trouble == "no member would be left"
+    assert cluster.run(cluster.membership.remove("f3", NAMES)).reason == "no member would be left"
 
 
 def test_an_indeterminate_removal_is_completed() -> None:
     """It could happen later, when nobody expects it."""
     cluster = Members()
     cluster.troubles[REMOVE] = [SILENCE] * 20
-    assert "timeout" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).trouble)
+    assert "timeout" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).reason)
     assert cluster.ids["n2"] == 2
     del cluster.troubles[REMOVE]
     effective(cluster.run(cluster.membership.restore("f1")))
@@ -176,7 +176,7 @@ def test_an_indeterminate_removal_is_completed() -> None:
 def test_a_refused_removal_changes_nothing() -> None:
     cluster = Members()
     cluster.troubles[REMOVE] = [Error("raft proposal dropped")] * 999
-    assert "proposal-dropped" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).trouble)
+    assert "proposal-dropped" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).reason)
     effective(cluster.run(cluster.membership.restore("f1")))
     assert (cluster.ids["n2"], cluster.joined) == (2, [])
 
@@ -202,7 +202,7 @@ def test_learners_that_keep_exiting_are_abandoned() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
     cluster.troubles["start"] = [ServerEnded("n2", "member count is unequal")] * 10_000
-    assert "not yet" in str(cluster.run(cluster.membership.restore("f1")).trouble)
+    assert "not yet" in str(cluster.run(cluster.membership.restore("f1")).reason)
 
 
 def test_a_learner_that_exits_is_added_again() -> None:
@@ -217,9 +217,9 @@ def test_a_learner_that_exits_is_added_again() -> None:
 def test_leadership_transfer() -> None:
     cluster = Members()
     assert effective(cluster.run(cluster.membership.transfer("n3"))) == {"leader": "n3", "term": 4}
-    assert cluster.run(cluster.membership.transfer("n3")).trouble == "n3 leads already"
+    assert cluster.run(cluster.membership.transfer("n3")).reason == "n3 leads already"
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
-    assert "n2 is not a member" in str(cluster.run(cluster.membership.transfer("n2")).trouble)
+    assert "n2 is not a member" in str(cluster.run(cluster.membership.transfer("n2")).reason)
 
 
 def test_without_a_leader() -> None:
@@ -232,4 +232,4 @@ def test_without_a_leader() -> None:
     ):
         evidence = cluster.run(trying)
         assert not evidence.effective
-        assert "nobody leads" in str(evidence.trouble)
+        assert "nobody leads" in str(evidence.reason)

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.nemesis.commands import load_kinds
-from raftstorm.harness.nemesis.some_variants import possible
+from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from tests.command import command
 from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import NAMES, Site, on_one_local
@@ -90,7 +90,7 @@ def test_its_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -
 
 
 async def changes(site: Site) -> None:
-    for kind in possible(load_kinds(["membership", "replace"]), CHANGES).values():
+    for kind in restrict_variants(load_kinds(["membership", "replace"]), CHANGES).values():
         await every_variant(kind)(site)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.layout import under
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.session import lacking
@@ -24,9 +24,9 @@ class FakeControl:
         self.files: dict[str, bytes] = {}
         self.commands: list[str] = []
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         self.commands.append(command)
-        return Finished(0, "71\n", "")
+        return CommandResult(0, "71\n", "")
 
     async def read_file(self, path: str) -> bytes:
         raise NotImplementedError

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.nats.session import NatsSession
 from raftstorm.harness.world import Connection, Disconnected
@@ -108,8 +108,8 @@ class FakeControl(NamedTuple):
     block: bytes
     version: str
 
-    async def run(self, command: str, **options: Any) -> Finished:
-        return Finished(0, f"nats-server: v{self.version}" if "--version" in command else "1.blk 1.idx", "")
+    async def run(self, command: str, **options: Any) -> CommandResult:
+        return CommandResult(0, f"nats-server: v{self.version}" if "--version" in command else "1.blk 1.idx", "")
 
     async def read_file(self, path: str) -> bytes:
         return self.block

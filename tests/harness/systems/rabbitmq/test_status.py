@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 
 pytest.importorskip("pamqp")
 
@@ -21,11 +21,11 @@ class Says:
     def __init__(self, printed: str | None) -> None:
         self._printed = printed
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         assert "erl_call -name n1@10.0.0.1 " in command
         if self._printed is None:
             raise ControlError("the line is broken")
-        return Finished(0, self._printed, "")
+        return CommandResult(0, self._printed, "")
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput, ControlError
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.bundle import node_files, shipped_source
 from raftstorm.harness.node.layout import IMAGE, Layout, under
 from raftstorm.harness.system import Bug
@@ -20,16 +20,16 @@ from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.systems.raft.source import bugs_of
 from raftstorm.harness.world.virtual import VirtualWorld
 
-DONE = Finished(0, "", "")
+DONE = CommandResult(0, "", "")
 WITH_PROGRAMS = 'PATH="$PWD/programs:$PATH"'
 
 
 class FakeControl:
-    def __init__(self, finished: Finished = DONE) -> None:
+    def __init__(self, finished: CommandResult = DONE) -> None:
         self.finished = finished
         self.commands: list[tuple[str, bytes]] = []
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         self.commands.append((command, input))
         return self.finished
 
@@ -81,7 +81,7 @@ def test_install_brings_a_configuration_to_every_node() -> None:
 
 
 def test_everything_is_where_the_layout_says() -> None:
-    control = FakeControl(Finished(0, "17\n", ""))
+    control = FakeControl(CommandResult(0, "17\n", ""))
     layout = under("/tmp/a b/n1", listen="127.0.0.1", client_port=8101, peer_port=7101, python="/opt/python")
     apart = node("n1", control, layout)
     run(SYSTEM.install([apart], {}))
@@ -161,14 +161,15 @@ def test_sources_are_python_files_alone(changed: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("finished", "pid"), [(Finished(0, "17\n", ""), 17), (Finished(0, "", ""), None), (Finished(0, "\n", ""), None)]
+    ("finished", "pid"),
+    [(CommandResult(0, "17\n", ""), 17), (CommandResult(0, "", ""), None), (CommandResult(0, "\n", ""), None)],
 )
-def test_pid(finished: Finished, pid: int | None) -> None:
+def test_pid(finished: CommandResult, pid: int | None) -> None:
     assert run(SYSTEM.pid(node("n1", FakeControl(finished)))) == pid
 
 
 def test_start() -> None:
-    control = FakeControl(Finished(0, "17\n", ""))
+    control = FakeControl(CommandResult(0, "17\n", ""))
     assert run(SYSTEM.start(node("n1", control))) == 17
     [(command, _)] = control.commands
     begins = f"cd /opt/raftstorm && {WITH_PROGRAMS} sh /usr/local/bin/node-start "
@@ -179,7 +180,7 @@ def test_start() -> None:
 
 
 def test_a_clock_that_drifts_does_so_from_the_start() -> None:
-    control = FakeControl(Finished(0, "17\n", ""))
+    control = FakeControl(CommandResult(0, "17\n", ""))
     run(SYSTEM.start(node("n1", control, Layout(clock_rate=0.95))))
     [(command, _)] = control.commands
     assert "'FAKETIME=+0 x0.950000'" in command
@@ -187,11 +188,11 @@ def test_a_clock_that_drifts_does_so_from_the_start() -> None:
 
 
 def test_an_immediate_exit_is_reported_with_its_output() -> None:
-    control = FakeControl(Finished(1, "", "starting\nthe configuration is not JSON\n"))
+    control = FakeControl(CommandResult(1, "", "starting\nthe configuration is not JSON\n"))
     with pytest.raises(ControlError, match="n3 ended as soon as it was started: starting / the configuration is not"):
         run(SYSTEM.start(node("n3", control)))
 
 
 def test_a_failing_command_names_the_node() -> None:
     with pytest.raises(ControlError, match="Could not install the node on n1: tar: no space"):
-        run(SYSTEM.install([node("n1", FakeControl(Finished(2, "", "tar: no space\n")))], {}))
+        run(SYSTEM.install([node("n1", FakeControl(CommandResult(2, "", "tar: no space\n")))], {}))

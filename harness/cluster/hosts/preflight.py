@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from raftstorm.harness.cluster.demands import look_for, missing
 from raftstorm.harness.cluster.faketime import faketime_machine
 from raftstorm.harness.cluster.hosts.inventory import FOLDER, Host
+from raftstorm.harness.cluster.prerequisites import look_for, missing
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.shell.firewall import QUEUES

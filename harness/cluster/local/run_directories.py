@@ -11,9 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster.local.marks import kill_all
-from raftstorm.harness.cluster.own_folder import check_own, own_folder, where
+from raftstorm.harness.cluster.local.run_processes import kill_all
 from raftstorm.harness.cluster.owner import alive, owner
+from raftstorm.harness.cluster.private_directory import check_own, own_folder, where
 from raftstorm.harness.errors import CannotRun
 
 _OWNER: Final = "owner"

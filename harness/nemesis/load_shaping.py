@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.slots import Slot, Window
+from raftstorm.harness.nemesis.time_slots import Slot, Window
 
 SHARE: Final = 0.6
 """Of the partitions that begin outside of a calm."""

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.on_nodes.hindrance import FREE
+from raftstorm.harness.on_nodes.impairment import FREE
 
 NS: Final = 1_000_000_000
 MOST_BACKLOG_NS: Final = NS

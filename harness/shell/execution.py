@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any
 
-from raftstorm.harness.node import Finished, Node
+from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
@@ -15,15 +15,15 @@ Details = dict[str, Any]
 """One node's observations, as JSON values by name."""
 
 
-class Trouble(Exception):
+class FaultError(Exception):
     """A fault could not be injected, verified or healed. The message becomes part of the evidence."""
 
 
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
-    """The command's stdout. Raises Trouble if it fails, and ControlError if the node cannot be reached."""
+    """The command's stdout. Raises FaultError if it fails, and ControlError if the node cannot be reached."""
     result = await node.control.run(command, input=input, timeout_s=timeout_s)
     if result.exit_code != 0:
-        raise Trouble(f"{node.name}: {reason(result)}")
+        raise FaultError(f"{node.name}: {reason(result)}")
     return result.stdout
 
 
@@ -32,7 +32,7 @@ def script(node: Node, source: str, *arguments: str) -> str:
     return shlex.join([node.layout.python, "-S", "-E", "-c", source, *arguments])
 
 
-def reason(result: Finished) -> str:
+def reason(result: CommandResult) -> str:
     """Why a command failed, in one line."""
     lines = (result.stderr or result.stdout).strip().splitlines()
     return lines[-1] if lines else f"exit code {result.exit_code}"
@@ -41,7 +41,7 @@ def reason(result: Finished) -> str:
 def evidence(details: Mapping[str, Any], errors: Iterable[str]) -> Evidence:
     """Build evidence that is effective only if there are no errors."""
     listed = list(errors)
-    return Evidence(effective=not listed, details=dict(details), trouble="; ".join(listed) or None)
+    return Evidence(effective=not listed, details=dict(details), reason="; ".join(listed) or None)
 
 
 async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:
@@ -53,7 +53,7 @@ async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, na
 async def _details_or_error(action: Awaitable[Details]) -> Details:
     try:
         return await action
-    except Trouble as error:
+    except FaultError as error:
         return {"trouble": str(error)}
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftstorm.harness.cluster.hosts.on_host import end, forget_clock
+from raftstorm.harness.cluster.hosts.remote_helper import end, forget_clock
 
 RUN: Final = "RAFTSTORM_RUN"
 """The variable that holds the run directory."""
@@ -17,24 +17,24 @@ NODE: Final = "RAFTSTORM_NODE"
 _GONE_S: Final = 10.0
 
 
-class Marked(NamedTuple):
+class RunProcess(NamedTuple):
     pid: int
     node: str | None
 
 
-def marked(folder: str) -> Iterator[Marked]:
+def marked(folder: str) -> Iterator[RunProcess]:
     """Yield the run's processes, except the current one."""
     for name in os.listdir("/proc"):
         if name.isdecimal() and int(name) != os.getpid() and (found := look(int(name), folder)):
             yield found
 
 
-def look(pid: int, folder: str) -> Marked | None:
+def look(pid: int, folder: str) -> RunProcess | None:
     """Return the process if it is alive and belongs to the run."""
     variables = environment(pid)
     if variables.get(RUN) != folder:
         return None
-    return Marked(pid, variables.get(NODE))
+    return RunProcess(pid, variables.get(NODE))
 
 
 def environment(pid: int) -> dict[str, str]:

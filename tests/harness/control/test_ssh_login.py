@@ -10,19 +10,19 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftstorm.harness.control import dial, ssh
-from raftstorm.harness.control.dial import Endpoint
+from raftstorm.harness.control import ssh, ssh_login
 from raftstorm.harness.control.keys import generate
 from raftstorm.harness.control.ssh import SshControl
+from raftstorm.harness.control.ssh_login import Endpoint
 from raftstorm.harness.errors import ControlError
 
 
 def test_timeout_before_the_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dial, "_enable_keepalive", lambda line: time.sleep(0.3))
+    monkeypatch.setattr(ssh_login, "_enable_keepalive", lambda line: time.sleep(0.3))
     with socket.create_server(("127.0.0.1", 0)) as daemon:
         end = Endpoint("n1", *daemon.getsockname(), (generate(),), (generate(),))
         with pytest.raises(TimeoutError):
-            dial.dial(end, time.monotonic() + 0.2)
+            ssh_login.dial(end, time.monotonic() + 0.2)
         daemon.settimeout(30)
         accepted, _ = daemon.accept()
         with accepted:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 
 @dataclass(frozen=True, kw_only=True)
-class Hindrance:
+class Impairment:
     """The effects on a link, as probabilities, seconds and bytes per second. Zero disables an effect."""
 
     loss: float = 0.0
@@ -33,14 +33,14 @@ class Hindrance:
         return {name: value for name in NAMES if (value := getattr(self, name))}
 
 
-NAMES: Final = tuple(field.name for field in fields(Hindrance))
-FREE: Final = Hindrance()
+NAMES: Final = tuple(field.name for field in fields(Impairment))
+FREE: Final = Impairment()
 """A link without impairments."""
 FIRST_PROBE_PORT: Final = 61440
 """The start of the port range for reachability probes, which packet faults never affect."""
 
 
-def together(impairments: Iterable[Hindrance]) -> Hindrance:
+def combine(impairments: Iterable[Impairment]) -> Impairment:
     """Combine impairments: probabilities are independent, delays add up, and the lowest bandwidth wins."""
     listed = list(impairments)
     if not listed:
@@ -48,7 +48,7 @@ def together(impairments: Iterable[Hindrance]) -> Hindrance:
     if len(listed) == 1:
         return listed[0]
     bandwidths = [one.bytes_per_s for one in listed if one.bytes_per_s]
-    return Hindrance(
+    return Impairment(
         loss=_any_of(one.loss for one in listed),
         duplicate=_any_of(one.duplicate for one in listed),
         corrupt=_any_of(one.corrupt for one in listed),

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.on_nodes.packets.agent import Holder
-from raftstorm.harness.on_nodes.packets.fate import MOST_BACKLOG_NS, NS, Channel, Copy, flipped
+from raftstorm.harness.on_nodes.packets.link_model import MOST_BACKLOG_NS, NS, Channel, Copy, flipped
 from raftstorm.harness.on_nodes.packets.nfqueue import Packet
 
 MS = NS // 1000
@@ -18,7 +18,7 @@ PEER, OTHER = "10.0.0.1", "10.0.0.2"
 
 def way(**hindrance: Any) -> Channel:
     made = Channel(Random(1))
-    made.hindrance = Hindrance(**hindrance)
+    made.hindrance = Impairment(**hindrance)
     return made
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.shell import run
+from raftstorm.harness.shell.execution import run
 
 GONE: Final = "gone"
 STOPPED: Final = "T"
@@ -20,20 +20,20 @@ def state_command(pid: int) -> str:
 
 
 async def process_state(node: Node, pid: int) -> str:
-    """The state letter, or GONE. A zombie is gone: nothing of it runs. Raises Trouble, ControlError."""
+    """The state letter, or GONE. A zombie is gone: nothing of it runs. Raises FaultError, ControlError."""
     return state_letter(await run(node, f"{state_command(pid)}; true"))
 
 
 async def starved_s(node: Node, pid: int) -> float:
     """How long the process has waited for a processor since its start. 0 if the kernel does not count it. Raises
-    Trouble, ControlError."""
+    FaultError, ControlError."""
     words = (await run(node, f"cat /proc/{pid}/schedstat 2>/dev/null; true")).split()
     return int(words[1]) / 1e9 if len(words) == 3 else 0.0
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
     """Sends a signal and waits until the state letter matches the shell pattern `until` (at most three seconds).
-    Returns the state. Raises Trouble, ControlError."""
+    Returns the state. Raises FaultError, ControlError."""
     send = f"kill -{name} {pid} 2>/dev/null"
     if node.server is not None:
         # The main process may be only an entrypoint script. The second pass catches a child forked during the first.

@@ -12,7 +12,7 @@ from math import inf, isfinite
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault import NoTarget, View
+from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
 from raftstorm.harness.nemesis.targets import LEADER, known_leader
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.toml_file import check_names as check_names
@@ -31,13 +31,13 @@ MOST_S: Final = 1e6
 """Seconds that a clock may be off: eleven days."""
 
 
-def some_nodes(details: Mapping[str, Any], name: str, view: View) -> tuple[str, ...]:
+def node_set(details: Mapping[str, Any], name: str, view: ClusterView) -> tuple[str, ...]:
     """A list of at least one node, in the order of `view.nodes`. Raises BadInput."""
     listed = node_list(details.get(name), name, view)
     return tuple(node for node in view.nodes if node in listed)
 
 
-def node_list(value: Any, name: str, view: View) -> tuple[str, ...]:
+def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
     """The nodes of a list, in its order; roles are replaced by the nodes that have them now. Raises BadInput for an
     unknown node and for one that is named twice, and NoTarget for a role while nobody leads."""
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
@@ -64,7 +64,7 @@ def role_of(node: str, leader: str, nodes: Sequence[str]) -> str:
     return dict(zip([leader, *(name for name in nodes if name != leader)], roles(nodes), strict=True))[node]
 
 
-def _in_role(role: str, view: View) -> str:
+def _in_role(role: str, view: ClusterView) -> str:
     leader = known_leader(view)
     return next(node for node in view.nodes if role_of(node, leader, view.nodes) == role)
 
@@ -102,7 +102,7 @@ def bytes_per_s(details: Mapping[str, Any]) -> float:
     return float(value)
 
 
-def links(details: Mapping[str, Any], view: View) -> frozenset[Link]:
+def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
     """The detail `links`: pairs of nodes, a sender and a receiver. Raises BadInput."""
     value = details.get("links")
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
@@ -113,7 +113,7 @@ def links(details: Mapping[str, Any], view: View) -> frozenset[Link]:
     return frozenset(Link(*pair) for pair in pairs)
 
 
-def all_free(nodes: tuple[str, ...], view: View) -> tuple[str, ...]:
+def require_free(nodes: tuple[str, ...], view: ClusterView) -> tuple[str, ...]:
     """The nodes, if none of them is held by another fault. Raises NoTarget."""
     held = [node for node in nodes if node in view.busy]
     if held:

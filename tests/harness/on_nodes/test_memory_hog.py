@@ -14,8 +14,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.on_nodes import hunger
-from raftstorm.harness.on_nodes.hunger import (
+from raftstorm.harness.on_nodes import memory_hog
+from raftstorm.harness.on_nodes.memory_hog import (
     MOST,
     OWN_BYTES,
     STOP_S,
@@ -67,7 +67,7 @@ def test_it_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatch) -> No
                 server.kill()
                 server.wait()
 
-        monkeypatch.setattr(hunger, "add", add)
+        monkeypatch.setattr(memory_hog, "add", add)
         step = step_bytes(1024 * int(status(server.pid)["RssAnon"]))
         assert take(server.pid, 200 * MIB) == pytest.approx(2 * step, rel=0.5)
     assert asked[0] == MOST

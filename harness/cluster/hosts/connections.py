@@ -19,7 +19,7 @@ _WITHOUT_SUDO: Final = 'env PATH="$PATH:/usr/sbin:/sbin"'
 _WITH_SUDO: Final = "sudo -n env"
 
 
-class Lines:
+class HostConnections:
     """One SSH connection per host, which the caller must close. Raises CannotRun if a login key is unavailable."""
 
     def __init__(self, hosts: Iterable[Host]) -> None:

@@ -21,7 +21,7 @@ _TIMEOUT_S: Final = 10.0
 _MAX_RESPONSE_BYTES: Final = 1 << 24
 
 
-class RelayLine:
+class RelayClient:
     """A connection to the relay that matches concurrent requests with their responses."""
 
     def __init__(self, process: asyncio.subprocess.Process, log: Path) -> None:
@@ -91,7 +91,7 @@ class RelayLine:
         await asyncio.wait([self._listening])
 
 
-async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[RelayLine, dict[int, int]]:
+async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[RelayClient, dict[int, int]]:
     """Start the relay. Return its client and the relay port for each peer port. Raises CannotRun."""
     log = Path(begin.folder) / LOG
     with log.open("ab") as file:
@@ -107,7 +107,7 @@ async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[Rel
             start_new_session=True,  # the harness handles Ctrl-C
             limit=_MAX_RESPONSE_BYTES,
         )
-    client = RelayLine(process, log)
+    client = RelayClient(process, log)
     try:
         return client, (await client.ask(begin)).ports
     except ControlError as error:

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
-from raftstorm.harness.cluster.local.marks import look, marked
+from raftstorm.harness.cluster.local.run_processes import look, marked
 
 Address = tuple[str, int]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.control.receiving import receiving
+from raftstorm.harness.control.atomic_write import receiving
 
 
 @pytest.mark.parametrize(("arrives", "there"), [(b"new!", b"new!"), (b"new", b"old"), (b"", b"old")])

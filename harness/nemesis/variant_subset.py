@@ -8,11 +8,11 @@ from functools import cached_property
 from random import Random
 from typing import Any
 
-from raftstorm.harness.nemesis.fault import FaultKind, Injection, Variant, View
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, Injection, Variant
 
 
 @dataclass(frozen=True)
-class SomeVariants:
+class VariantSubset:
     """A kind of fault with only some of its variants."""
 
     kind: FaultKind
@@ -35,20 +35,20 @@ class SomeVariants:
         every = self.kind.variants
         return {name: every[name] for name in self.names}
 
-    def plan(self, variant: str, view: View, rng: Random) -> Injection:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
         return self.kind.plan(variant, view, rng)
 
-    def exact(self, details: Mapping[str, Any], view: View) -> Injection:
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Injection:
         return self.kind.exact(details, view)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return self.kind.details_of(value)
 
 
-def possible(kinds: Mapping[str, FaultKind], shapes: Mapping[str, tuple[str, ...]]) -> dict[str, FaultKind]:
+def restrict_variants(kinds: Mapping[str, FaultKind], shapes: Mapping[str, tuple[str, ...]]) -> dict[str, FaultKind]:
     """The same kinds. Those that `shapes` names keep only the variants that begin with one of these words."""
     return {
-        name: SomeVariants(kind, tuple(each for each in kind.variants if each.startswith(shapes[name])))
+        name: VariantSubset(kind, tuple(each for each in kind.variants if each.startswith(shapes[name])))
         if name in shapes
         else kind
         for name, kind in kinds.items()

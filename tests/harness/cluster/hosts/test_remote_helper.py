@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cluster.faketime import faketime_path
-from raftstorm.harness.cluster.hosts import on_host
+from raftstorm.harness.cluster.hosts import remote_helper
 from raftstorm.harness.node.layout import under
 
 CHAINS = "raftstorm-abc123-"
@@ -44,29 +44,29 @@ def process(**environment: str) -> Iterator[subprocess.Popen[bytes]]:
 
 def test_claim_is_exclusive_until_released(base: str) -> None:
     first, second = claim_text(base), claim_text(base, "s")
-    assert on_host.held(base) is None
-    assert on_host.claim(base, first) is None
-    assert on_host.claim(base, second) == on_host.held(base) == first
-    assert os.listdir(base) == [on_host.LOCK], "what was tried is gone"
-    on_host.release(base, second)
-    assert on_host.held(base) == first, "another's claim is nobody's to release"
-    on_host.make(f"{base}/r", "root")
-    assert on_host.release(base, first) == {
+    assert remote_helper.held(base) is None
+    assert remote_helper.claim(base, first) is None
+    assert remote_helper.claim(base, second) == remote_helper.held(base) == first
+    assert os.listdir(base) == [remote_helper.LOCK], "what was tried is gone"
+    remote_helper.release(base, second)
+    assert remote_helper.held(base) == first, "another's claim is nobody's to release"
+    remote_helper.make(f"{base}/r", "root")
+    assert remote_helper.release(base, first) == {
         "processes": [],
         "chains": [],
         "devices": [],
         "folders": [f"{base}/r"],
     }
     assert not os.path.exists(base)
-    assert on_host.claim(base, second) is None
+    assert remote_helper.claim(base, second) is None
 
 
 def test_foreign_files_are_kept(base: str) -> None:
     os.makedirs(f"{base}/theirs")
     text = claim_text(base)
-    assert on_host.claim(base, text) is None
-    on_host.make(f"{base}/r", "root")
-    on_host.release(base, text)
+    assert remote_helper.claim(base, text) is None
+    remote_helper.make(f"{base}/r", "root")
+    remote_helper.release(base, text)
     assert os.listdir(base) == ["theirs"]
 
 
@@ -84,10 +84,10 @@ def test_foreign_files_are_kept(base: str) -> None:
 def test_claim_on_foreign_resources_is_rejected(base: str, wrong: dict[str, str]) -> None:
     said = json.loads(claim_text(base)) | {name: value.replace("BASE", base) for name, value in wrong.items()}
     text = json.dumps(said)
-    on_host.claim(base, text)
+    remote_helper.claim(base, text)
     with pytest.raises(OSError, match="lists resources that are not"):
-        on_host.release(base, text)
-    assert on_host.held(base) == text
+        remote_helper.release(base, text)
+    assert remote_helper.held(base) == text
 
 
 def no_such_call(*words: object) -> int:
@@ -114,14 +114,14 @@ def test_only_tagged_processes_are_killed(
     if signalling is not None:
         monkeypatch.setattr(signal, "pidfd_send_signal", signalling)
     text = claim_text(base)
-    on_host.claim(base, text)
+    remote_helper.claim(base, text)
     with (
         process(RAFTSTORM_RUN=f"{base}/r") as ours,
         process(RAFTSTORM_RUN=f"{base}/r2") as another_run,
         process(OTHER=f"RAFTSTORM_RUN={base}/r") as like_it,
         process() as foreign,
     ):
-        assert on_host.release(base, text)["processes"] == [str(ours.pid)]
+        assert remote_helper.release(base, text)["processes"] == [str(ours.pid)]
         assert ours.wait(10) == -9
         assert [other.poll() for other in (another_run, like_it, foreign)] == [None, None, None]
 
@@ -148,10 +148,10 @@ def test_only_the_runs_chains_are_removed(root: bool, table: str, monkeypatch: p
         asked.append(" ".join(words))
         return RULES if words[2:] == ("-S",) else ""
 
-    monkeypatch.setattr(on_host, "iptables", iptables)
+    monkeypatch.setattr(remote_helper, "iptables", iptables)
     monkeypatch.setattr(shutil, "which", lambda name: name)
     monkeypatch.setattr(os, "geteuid", lambda: 0 if root else 1000)
-    assert on_host.remove_chains(CHAINS, table) == ([f"{CHAINS}f1"] if root else [])
+    assert remote_helper.remove_chains(CHAINS, table) == ([f"{CHAINS}f1"] if root else [])
     changes = [f"-D INPUT -j {CHAINS}f1", f"-F {CHAINS}f1", f"-X {CHAINS}f1"]
     assert asked == ([f"-t {table} {change}" for change in ("-S", *changes)] if root else [])
 
@@ -170,43 +170,43 @@ def test_raw_table_is_cleaned_after_packet_faults(
             raise OSError("iptables -S: another app is currently holding the xtables lock")
         return ""
 
-    monkeypatch.setattr(on_host, "iptables", iptables)
+    monkeypatch.setattr(remote_helper, "iptables", iptables)
     monkeypatch.setattr(shutil, "which", lambda name: name)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     text = json.dumps(json.loads(claim_text(base)) | ({} if packets is None else {"packets": packets}))
-    assert on_host.claim(base, text) is None
+    assert remote_helper.claim(base, text) is None
     with pytest.raises(OSError, match="xtables lock"):
-        on_host.release(base, text)
-    assert on_host.held(base) == text
+        remote_helper.release(base, text)
+    assert remote_helper.held(base) == text
     locked = False
-    on_host.release(base, text)
+    remote_helper.release(base, text)
     assert looked == ["filter", "raw"][:tables] * 2
-    assert on_host.held(base) is None
+    assert remote_helper.held(base) is None
 
 
 @pytest.mark.parametrize("asked", [False, True])
 def test_devices_of_version_0_1_0_are_removed(base: str, asked: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """Which is where a run puts its programs. As long as it cannot remove them, the claim stays."""
-    monkeypatch.setattr(on_host, "iptables", lambda *words: "")
+    monkeypatch.setattr(remote_helper, "iptables", lambda *words: "")
     monkeypatch.setattr(shutil, "which", lambda name: name)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     interfaces = Path(base).parent / "interfaces"
     (interfaces / f"{DEVICES}1").mkdir(parents=True)
-    monkeypatch.setattr(on_host, "INTERFACES", str(interfaces))
+    monkeypatch.setattr(remote_helper, "INTERFACES", str(interfaces))
     text = json.dumps(json.loads(claim_text(base)) | {"packets": asked, "devices": DEVICES})
-    assert on_host.claim(base, text) is None
+    assert remote_helper.claim(base, text) is None
     state = Path(under(f"{base}/r").state)
     state.mkdir(parents=True)
     program, outside = state / "packets.pyz", Path(base).parent / "told"
     program.write_text("import sys; sys.exit('ip: no')")
     if asked:
         with pytest.raises(OSError, match="devices that hinder packets: ip: no"):
-            on_host.release(base, text)
-        assert on_host.held(base) == text
+            remote_helper.release(base, text)
+        assert remote_helper.held(base) == text
     told = f"open({str(outside)!r}, 'w').write(' '.join(sys.argv[1:]))"
     program.write_text(f'import sys; {told}; print(\'{{"counts": {{"10.0.0.2": {{}}}}}}\')')
-    assert on_host.release(base, text)["devices"] == (["10.0.0.2"] if asked else [])
-    assert on_host.held(base) is None
+    assert remote_helper.release(base, text)["devices"] == (["10.0.0.2"] if asked else [])
+    assert remote_helper.held(base) is None
     if asked:
         command, _, given = outside.read_text().partition(" ")
         assert (command, json.loads(given)) == ("shape", {"prefix": DEVICES, "folder": str(state), "ways": {}})
@@ -216,27 +216,27 @@ def test_devices_of_version_0_1_0_are_removed(base: str, asked: bool, monkeypatc
 
 def test_device_cleanup_is_skipped_without_devices(base: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A host may have no tc: its packets are queued."""
-    monkeypatch.setattr(on_host, "iptables", lambda *words: "")
+    monkeypatch.setattr(remote_helper, "iptables", lambda *words: "")
     text = json.dumps(json.loads(claim_text(base)) | {"packets": True, "devices": DEVICES})
-    assert on_host.claim(base, text) is None
+    assert remote_helper.claim(base, text) is None
     state = Path(under(f"{base}/r").state)
     state.mkdir(parents=True)
     (state / "packets.pyz").write_text("import sys; sys.exit('there is no tc')")
-    assert on_host.release(base, text)["devices"] == []
-    assert on_host.held(base) is None
+    assert remote_helper.release(base, text)["devices"] == []
+    assert remote_helper.held(base) is None
 
 
 def test_ports() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         number = taken.getsockname()[1]
-        assert on_host.ports(str(number)) == [number]
-    assert on_host.ports(str(number)) == []
+        assert remote_helper.ports(str(number)) == [number]
+    assert remote_helper.ports(str(number)) == []
 
 
 def test_libfaketime_self_test(tmp_path: Path) -> None:
-    assert on_host.clock(str(faketime_path()), str(tmp_path)) is None
-    assert "the wall clock is off by" in str(on_host.clock("", str(tmp_path)))
-    assert "cannot be preloaded" in str(on_host.clock("/nowhere.so", str(tmp_path)))
+    assert remote_helper.clock(str(faketime_path()), str(tmp_path)) is None
+    assert "the wall clock is off by" in str(remote_helper.clock("", str(tmp_path)))
+    assert "cannot be preloaded" in str(remote_helper.clock("/nowhere.so", str(tmp_path)))
     assert not list(tmp_path.iterdir())
 
 
@@ -248,6 +248,6 @@ def test_libfaketime_self_test(tmp_path: Path) -> None:
     ],
 )
 def test_as_a_program(words: list[str], code: int, out: str, err: str) -> None:
-    source = Path(on_host.__file__).read_bytes()
+    source = Path(remote_helper.__file__).read_bytes()
     done = subprocess.run([sys.executable, "-S", "-E", "-", *words], input=source, capture_output=True)
     assert (done.returncode, done.stdout.decode(), done.stderr.decode()) == (code, out, err)

@@ -12,24 +12,24 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cluster import cleanup
-from raftstorm.harness.cluster.local import folders
-from raftstorm.harness.cluster.local.marks import NODE, RUN, Marked, look, marked
+from raftstorm.harness.cluster.local import run_directories
+from raftstorm.harness.cluster.local.run_processes import NODE, RUN, RunProcess, look, marked
 from raftstorm.harness.errors import CannotRun
 
 DEAD = "nowhere/0/0"
-base = folders.base
+base = run_directories.base
 WAITS = [sys.executable, "-S", "-c", "import signal; print('ready', flush=True); signal.pause()"]
 
 
 @pytest.fixture(autouse=True)
 def own_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(folders, "base", lambda: tmp_path / "all")
-    monkeypatch.setattr(folders, "alive", lambda owner: owner != DEAD)
+    monkeypatch.setattr(run_directories, "base", lambda: tmp_path / "all")
+    monkeypatch.setattr(run_directories, "alive", lambda owner: owner != DEAD)
 
 
 def left_behind(name: str, *, keep: bool = False) -> Path:
     """The folder of a run whose harness is gone."""
-    folder = folders.claim(name, keep=keep)
+    folder = run_directories.claim(name, keep=keep)
     (folder / "owner").write_text(DEAD)
     return folder
 
@@ -37,7 +37,7 @@ def left_behind(name: str, *, keep: bool = False) -> Path:
 @pytest.fixture
 def process(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
     """One that belongs to node n1 of the run "crashed"."""
-    environment = {**os.environ, RUN: str(folders.base() / "crashed"), NODE: "n1"}
+    environment = {**os.environ, RUN: str(run_directories.base() / "crashed"), NODE: "n1"}
     with subprocess.Popen(WAITS, env=environment, stdout=subprocess.PIPE, text=True) as started:
         assert started.stdout is not None
         assert started.stdout.readline() == "ready\n"
@@ -46,21 +46,25 @@ def process(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
 
 
 def test_run_names_are_exclusive() -> None:
-    folder = folders.claim("same", keep=False)
+    folder = run_directories.claim("same", keep=False)
     with pytest.raises(CannotRun, match="already a cluster of a run named 'same'"):
-        folders.claim("same", keep=False)
-    assert folders.claim("a/b c", keep=False) == folder.with_name("a-b-c")
-    folders.remove(folder)
-    assert folders.claim("same", keep=False) == folder
+        run_directories.claim("same", keep=False)
+    assert run_directories.claim("a/b c", keep=False) == folder.with_name("a-b-c")
+    run_directories.remove(folder)
+    assert run_directories.claim("same", keep=False) == folder
 
 
 def test_clean_removes_leftovers_but_not_active_runs() -> None:
-    crashed, kept, used = left_behind("crashed"), left_behind("kept", keep=True), folders.claim("used", keep=False)
-    assert folders.crashed() == [crashed]
-    assert folders.remove_all(folders.crashed()) == ["crashed"]
+    crashed, kept, used = (
+        left_behind("crashed"),
+        left_behind("kept", keep=True),
+        run_directories.claim("used", keep=False),
+    )
+    assert run_directories.crashed() == [crashed]
+    assert run_directories.remove_all(run_directories.crashed()) == ["crashed"]
     assert not crashed.exists()
-    assert folders.abandoned() == [kept]
-    assert folders.in_use() == [used]
+    assert run_directories.abandoned() == [kept]
+    assert run_directories.in_use() == [used]
 
 
 @pytest.mark.parametrize(("force", "gone", "in_use"), [(False, ["kept"], ["used"]), (True, ["kept", "used"], [])])
@@ -69,7 +73,7 @@ def test_clean_without_an_engine(
 ) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
     left_behind("kept", keep=True)
-    folders.claim("used", keep=False)
+    run_directories.claim("used", keep=False)
     cleaned = cleanup.clean(force=force)
     assert (cleaned.local, cleaned.in_use) == (gone, in_use)
     assert "/nonexistent/docker.sock" in cleaned.engine
@@ -79,26 +83,26 @@ def test_clean_without_an_engine(
 
 def test_only_the_runs_processes_are_killed(process: subprocess.Popen[str]) -> None:
     crashed, other = left_behind("crashed"), left_behind("crashed-too")
-    assert list(marked(str(crashed))) == [Marked(process.pid, "n1")]
+    assert list(marked(str(crashed))) == [RunProcess(process.pid, "n1")]
     assert list(marked(str(other))) == []
-    assert folders.remove(other) == []
+    assert run_directories.remove(other) == []
     assert process.poll() is None
-    assert folders.remove(crashed) == [process.pid]
+    assert run_directories.remove(crashed) == [process.pid]
     assert process.wait() == -9
     assert look(process.pid, str(crashed)) is None
 
 
 def test_foreign_directory_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir()
-    folders.base().symlink_to(tmp_path / "elsewhere")
+    run_directories.base().symlink_to(tmp_path / "elsewhere")
     with pytest.raises(CannotRun, match="Other users can write to"):
-        folders.claim("mine", keep=False)
-    assert folders.abandoned() == []
+        run_directories.claim("mine", keep=False)
+    assert run_directories.abandoned() == []
 
 
 @pytest.mark.skipif(not Path("/dev/shm").is_mount(), reason="no folder here is known to be in memory")
 def test_tmpfs_is_avoided_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert (folders.in_memory(Path("/dev/shm")), folders.in_memory(Path("/proc"))) == (True, False)
+    assert (run_directories.in_memory(Path("/dev/shm")), run_directories.in_memory(Path("/proc"))) == (True, False)
     monkeypatch.setattr(tempfile, "tempdir", "/dev/shm")
     monkeypatch.delenv("TMPDIR", raising=False)
     assert base().parent == Path("/var/tmp")

@@ -14,7 +14,7 @@ from typing import Final
 
 import paramiko
 
-from raftstorm.harness.control.ending import ending, left
+from raftstorm.harness.control.deadline import ending, left
 
 KEEPALIVE_S: Final = 15
 """The keepalive interval, which stops firewalls from dropping idle connections."""

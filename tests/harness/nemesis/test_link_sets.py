@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.harness.nemesis import grudges
+from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.nemesis.targets import majority
 from raftstorm.harness.node.capabilities import Link
 
 
-def cut_pairs(links: grudges.Links) -> str:
+def cut_pairs(links: link_sets.Links) -> str:
     """Two-way cuts as "ab ac", one-way cuts as "a>b"."""
     words = set()
     for source, target in links:
@@ -25,36 +25,36 @@ def cut_pairs(links: grudges.Links) -> str:
 @pytest.mark.parametrize(
     ("links", "expected"),
     [
-        (grudges.components("ab", "cde"), "ac ad ae bc bd be"),
-        (grudges.components("a", "bcde"), "ab ac ad ae"),
-        (grudges.components("a", "b", "c"), "ab ac bc"),
-        (grudges.components("abc"), ""),
-        (grudges.bridge("ab", "c", "de"), "ad ae bd be"),
-        (grudges.bridge("a", "b", "c"), "ac"),
-        (grudges.majorities_ring("abcde"), "ac ad bd be ce"),
-        (grudges.majorities_ring("abcdefg"), "ad ae be bf cf cg dg"),
-        (grudges.majorities_ring("abcd"), "ac bd"),
-        (grudges.majorities_ring("abc"), ""),
-        (grudges.majorities_ring("a"), ""),
-        (grudges.one_way("a", "bc"), "a>b a>c"),
-        (grudges.one_way("ab", "b"), "a>b"),
+        (link_sets.components("ab", "cde"), "ac ad ae bc bd be"),
+        (link_sets.components("a", "bcde"), "ab ac ad ae"),
+        (link_sets.components("a", "b", "c"), "ab ac bc"),
+        (link_sets.components("abc"), ""),
+        (link_sets.bridge("ab", "c", "de"), "ad ae bd be"),
+        (link_sets.bridge("a", "b", "c"), "ac"),
+        (link_sets.majorities_ring("abcde"), "ac ad bd be ce"),
+        (link_sets.majorities_ring("abcdefg"), "ad ae be bf cf cg dg"),
+        (link_sets.majorities_ring("abcd"), "ac bd"),
+        (link_sets.majorities_ring("abc"), ""),
+        (link_sets.majorities_ring("a"), ""),
+        (link_sets.one_way("a", "bc"), "a>b a>c"),
+        (link_sets.one_way("ab", "b"), "a>b"),
     ],
 )
-def test_links(links: grudges.Links, expected: str) -> None:
+def test_links(links: link_sets.Links, expected: str) -> None:
     assert cut_pairs(links) == expected
 
 
 @given(st.integers(1, 15))
 def test_in_a_ring_every_node_sees_a_majority(count: int) -> None:
     nodes = [f"n{number}" for number in range(count)]
-    links = grudges.majorities_ring(nodes)
+    links = link_sets.majorities_ring(nodes)
     for node in nodes:
         seen = {other for other in nodes if Link(other, node) not in links}
         assert len(seen) >= majority(count)
 
 
 def test_in_a_ring_of_five_no_two_see_the_same_majority() -> None:
-    links = grudges.majorities_ring("abcde")
+    links = link_sets.majorities_ring("abcde")
     majorities = {frozenset(other for other in "abcde" if Link(other, node) not in links) for node in "abcde"}
     assert len(majorities) == 5
     assert {len(seen) for seen in majorities} == {3}

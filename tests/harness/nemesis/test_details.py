@@ -11,10 +11,10 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Begin, End
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.clock import Drift, Jump, Strobe
+from raftstorm.harness.nemesis.details import EXACT
 from raftstorm.harness.nemesis.disk import FAULT as DISK
 from raftstorm.harness.nemesis.disk import FaultyDisks
-from raftstorm.harness.nemesis.exact import EXACT
-from raftstorm.harness.nemesis.fault import FaultKind, NoTarget, View
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.nemesis.limits import CPU, MEMORY, Exhausting, Starving
 from raftstorm.harness.nemesis.packets import FAULT as PACKETS
 from raftstorm.harness.nemesis.packets import Disturbance
@@ -24,13 +24,13 @@ from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.restart import FAULT as RESTART
 from raftstorm.harness.nemesis.restart import Rolling, Storm
-from raftstorm.harness.node.capabilities import Link, Stored
-from raftstorm.harness.on_nodes.hindrance import Hindrance
+from raftstorm.harness.node.capabilities import FileKind, Link
+from raftstorm.harness.on_nodes.impairment import Impairment
 from tests.harness.nemesis.test_nemesis import after, stage
 from tests.harness.nemesis.test_plans import FIVE
 
 KINDS: list[FaultKind] = [PARTITION, KILL, PAUSE, RESTART, CPU, MEMORY, CLOCK, PACKETS, POWER, DISK]
-VIEW = View(FIVE, "n2", deposed="n4")
+VIEW = ClusterView(FIVE, "n2", deposed="n4")
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
@@ -80,17 +80,17 @@ def test_links_are_cut_one_way() -> None:
         (
             PACKETS,
             {"links": [["n1", "n2"], ["n2", "n1"]], "loss": 0.5},
-            Disturbance(frozenset({Link("n1", "n2"), Link("n2", "n1")}), Hindrance(loss=0.5)),
+            Disturbance(frozenset({Link("n1", "n2"), Link("n2", "n1")}), Impairment(loss=0.5)),
         ),
         (
             PACKETS,
             {"links": [["n1", "n2"]], "slow": 1, "slow_s": 2, "delay_s": 0.1, "duplicate": 0.25},
-            Disturbance(frozenset({Link("n1", "n2")}), Hindrance(slow=1.0, slow_s=2.0, delay_s=0.1, duplicate=0.25)),
+            Disturbance(frozenset({Link("n1", "n2")}), Impairment(slow=1.0, slow_s=2.0, delay_s=0.1, duplicate=0.25)),
         ),
         (
             PACKETS,
             {"links": [["n1", "n2"]], "clogged": True},
-            Disturbance(frozenset({Link("n1", "n2")}), Hindrance(clogged=True)),
+            Disturbance(frozenset({Link("n1", "n2")}), Impairment(clogged=True)),
         ),
         (POWER, {"nodes": ["n3", "n1"]}, Outage(("n1", "n3"))),
         (POWER, {"nodes": ["n3"], "after_effects": 0}, Outage(("n3",), 0)),
@@ -105,7 +105,7 @@ def test_links_are_cut_one_way() -> None:
         (
             DISK,
             {"nodes": ["n5"], "shape": "bit-flip", "file": "snapshot"},
-            FaultyDisks(("n5",), "bit-flip", stored=Stored.SNAPSHOT),
+            FaultyDisks(("n5",), "bit-flip", stored=FileKind.SNAPSHOT),
         ),
         (CPU, {"nodes": ["n4", "n1"], "share": 0.05}, Starving(("n1", "n4"), 0.05)),
         (MEMORY, {"nodes": ["n4", "n1"]}, Exhausting(("n1", "n4"))),
@@ -183,11 +183,14 @@ def test_nodes_that_are_held_are_no_targets(kind: FaultKind) -> None:
         **({"share": 0.1} if kind is CPU else {}),
     }
     with pytest.raises(NoTarget, match="n2 is held by another fault"):
-        kind.exact(details, View(FIVE, None, frozenset({"n2", "n3"})))
+        kind.exact(details, ClusterView(FIVE, None, frozenset({"n2", "n3"})))
 
 
 def test_nodes_that_are_held_can_be_cut_off() -> None:
-    assert PARTITION.exact({"groups": [["n1"], ["n2"]]}, View(FIVE, None, frozenset({"n2"}))).targets == ("n1", "n2")
+    assert PARTITION.exact({"groups": [["n1"], ["n2"]]}, ClusterView(FIVE, None, frozenset({"n2"}))).targets == (
+        "n1",
+        "n2",
+    )
 
 
 def test_it_hits_what_is_written() -> None:

@@ -7,11 +7,11 @@ import asyncio
 import pytest
 
 from raftstorm.harness.cluster.faketime import faketime_machine
-from raftstorm.harness.cluster.hosts.examine import BASE_OF_ROOT, base_of, check, look
 from raftstorm.harness.cluster.hosts.inventory import Host
+from raftstorm.harness.cluster.hosts.preflight import BASE_OF_ROOT, base_of, check, look
 from raftstorm.harness.control.keys import generate
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.node import Finished
+from raftstorm.harness.node import CommandResult
 
 DEMANDS = {"python3-msgpack": "python3 -c 'import msgpack'"}
 TOOLS = ["tar", "setsid", "tail", "env", "python3-msgpack", "iptables", "iptables-restore"]
@@ -40,9 +40,9 @@ class Says:
     """A control on which a command prints this."""
 
     def __init__(self, *finished: object) -> None:
-        self.finished = Finished(*finished)  # type: ignore[arg-type]
+        self.finished = CommandResult(*finished)  # type: ignore[arg-type]
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> Finished:
+    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         return self.finished
 
 

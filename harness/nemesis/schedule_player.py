@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftstorm.harness.nemesis.commands import Command
-from raftstorm.harness.nemesis.schedule import Timed
+from raftstorm.harness.nemesis.schedule import ScheduledCommand
 from raftstorm.harness.world import World
 
 NANOSECONDS: Final = 1_000_000_000
 
 
-async def feed(world: World, schedule: Iterable[Timed], put: Callable[[Command], object]) -> None:
+async def play_schedule(world: World, schedule: Iterable[ScheduledCommand], put: Callable[[Command], object]) -> None:
     """Puts each command into the queue at its time, counted from now. `schedule` is sorted by time."""
     began = world.now()
     for timed in schedule:

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 
-from raftstorm.harness.cluster.local import frail
+from raftstorm.harness.cluster.local import faulty_disk
 from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import build_experiment
@@ -16,27 +16,27 @@ from raftstorm.harness.shell.disks import ask
 
 
 def test_missing_support_is_reported_up_front(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(frail, "why_not", lambda: "only root can mount their disks")
+    monkeypatch.setattr(faulty_disk, "why_not", lambda: "only root can mount their disks")
     with pytest.raises(
         BadInput, match=r"^--cluster local cannot do power faults here: only root can mount their disks"
     ):
         build_experiment({"cluster": "local", "nemesis": "power"})
     damaged = build_experiment({"cluster": "local", "nemesis": "disk"})
     assert (damaged.nemesis, damaged.faulty_disks) == (("disk",), False)
-    monkeypatch.setattr(frail, "why_not", lambda: None)
+    monkeypatch.setattr(faulty_disk, "why_not", lambda: None)
     assert build_experiment({"cluster": "local", "nemesis": "disk"}).faulty_disks
     assert not build_experiment({"cluster": "local", "nemesis": "kill"}).faulty_disks
 
 
 def test_unsupported_reasons(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    assert frail.why_not.__wrapped__() == "only root can mount their disks"
+    assert faulty_disk.why_not.__wrapped__() == "only root can mount their disks"
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(frail, "DEVICE", "/dev/null/fuse")
-    assert str(frail.why_not.__wrapped__()).startswith("there is no /dev/null/fuse on this machine")
+    monkeypatch.setattr(faulty_disk, "DEVICE", "/dev/null/fuse")
+    assert str(faulty_disk.why_not.__wrapped__()).startswith("there is no /dev/null/fuse on this machine")
 
 
-@pytest.mark.skipif(frail.why_not() is not None, reason=f"no disks that can fail here: {frail.why_not()}")
+@pytest.mark.skipif(faulty_disk.why_not() is not None, reason=f"no disks that can fail here: {faulty_disk.why_not()}")
 def test_disk_is_visible_only_to_its_node() -> None:
     async def main() -> None:
         cluster = LocalCluster(f"test-{uuid4().hex[:8]}", ["n1", "n2"], frail_disks=True)
