@@ -1,4 +1,4 @@
-"""raftstorm for programs: judge a history, make a run, read a run.
+"""The Python API: check a history, run a test, or open a stored run.
 
     import raftstorm
 
@@ -7,8 +7,8 @@
     run = raftstorm.read_run("latest")
     print(run.path, run.verdict())
 
-Invalid arguments raise `ValueError` or `raftstorm.harness.errors.RaftstormError`, with one sentence. Importing this
-module costs next to nothing: each function imports what it needs.
+Invalid arguments raise `ValueError` or `raftstorm.harness.errors.RaftstormError`. Importing this module is cheap,
+because each function imports what it needs.
 """
 
 from __future__ import annotations
@@ -43,8 +43,9 @@ def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = 
 
 
 def run(**options: Any) -> RunFolder:
-    """Makes a run and judges it, like `raftstorm run` with the same options. Dashes become underscores, and lists are
-    Python lists."""
+    """Runs a test and checks its history, like `raftstorm run`.
+
+    The options are those of the command, with underscores for dashes and Python lists for lists."""
     from rich.console import Console
 
     from raftstorm.harness.execution import dispatch
@@ -58,7 +59,7 @@ def run(**options: Any) -> RunFolder:
 
 
 def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunFolder:
-    """A stored run, by its name or folder."""
+    """Opens a stored run, given its name or directory."""
     from raftstorm.results.store import find
 
     return find(Path(results), name)

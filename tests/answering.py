@@ -1,4 +1,4 @@
-"""Servers that were just started, or woken up: on a busy machine they take a while to answer."""
+"""Waits for a server that was just started or resumed, which can take a while on a busy machine."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from raftstorm.harness.system import Status, System
 from raftstorm.harness.world import World
 
 DEADLINE_S: Final = 60.0
-ASK_AGAIN_S: Final = 0.05
+POLL_INTERVAL_S: Final = 0.05
 
 
 async def answering(world: World, system: System, node: Node) -> Status:
-    """What the node's server says as soon as it says anything."""
+    """Returns the first status that the node reports."""
     async with world.timeout(DEADLINE_S):
         while (status := await system.status(world, node, timeout_s=10.0)) is None:
-            await world.sleep(ASK_AGAIN_S)
+            await world.sleep(POLL_INTERVAL_S)
     assert status.id == node.name
     return status

@@ -1,8 +1,7 @@
-"""Pages in a real browser: Playwright with the Chromium that the system has. Tests skip where there is none.
+"""Opens pages in the system's Chromium with Playwright. Tests are skipped if there is none.
 
-The fixture `page` is an empty page; `opened(browser, ...)` makes one with options of its own, such as a phone's width.
-Both fail the test if a script fails, if the console tells of an error, or if the page asks any host but this machine
-for anything; such a request never leaves.
+The `page` fixture is an empty page; `opened(browser, ...)` creates one with other options, such as a phone's width.
+Both fail the test on a script error, a console error, or a request to another host, which is also blocked.
 """
 
 from __future__ import annotations
@@ -18,30 +17,29 @@ import pytest
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, Route
 
-PATIENCE_MS: Final = 120_000
-"""Other tests may have the machine to themselves for a while."""
+TIMEOUT_MS: Final = 120_000
+"""Generous, because other tests may saturate the machine."""
 _INTERRUPTED: Final = "net::ERR_NETWORK_CHANGED"
-"""Whenever an interface comes or goes, Chromium drops requests: other tests start containers. Scripts ask again."""
-_OWN_HOSTS: Final = ("127.0.0.1", "localhost", "::1")
+"""Chromium drops requests whenever another test adds or removes a network interface. Our scripts retry."""
+_LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost", "::1")
 _OPTIONS: Final = (
-    "--disable-gpu",  # there is none: to compute what it would draw takes longer than to draw
+    "--disable-gpu",  # emulating a GPU is slower than drawing without one
     "--disable-software-rasterizer",
-    "--no-sandbox",  # which root cannot have, as in CI
+    "--no-sandbox",  # the sandbox refuses to run as root, which CI is
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost, EXCLUDE [::1]",
 )
 
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
-    """For a module and not for longer: while it is there, Playwright's event loop counts as running, and other tests
-    could not start theirs."""
-    chromium = shutil.which("chromium-headless-shell") or shutil.which("chromium")  # which computes twice as long
+    """Module-scoped, because other tests cannot start an event loop while Playwright's is running."""
+    chromium = shutil.which("chromium-headless-shell") or shutil.which("chromium")  # the latter is slower
     if chromium is None:
         pytest.skip("no Chromium is installed (Debian's package chromium-headless-shell)")
-    from playwright.sync_api import sync_playwright  # here, since every test run reads this module
+    from playwright.sync_api import sync_playwright  # a late import, because conftest.py loads this module
 
     with sync_playwright() as playwright:
-        started = playwright.chromium.launch(executable_path=chromium, args=_OPTIONS, timeout=PATIENCE_MS)
+        started = playwright.chromium.launch(executable_path=chromium, args=_OPTIONS, timeout=TIMEOUT_MS)
         yield started
         started.close()
 
@@ -55,31 +53,33 @@ def page(browser: Browser) -> Iterator[Page]:
 @contextmanager
 def opened(browser: Browser, **options: Any) -> Iterator[Page]:
     """An empty page. `options` are those of a browser context: viewport, color_scheme, permissions, ..."""
-    troubles: list[str] = []
+    problems: list[str] = []
 
     def refuse(route: Route) -> None:
-        troubles.append(f"asked another host: {route.request.url}")
+        problems.append(f"request to another host: {route.request.url}")
         route.abort()
 
-    def hear(said: ConsoleMessage) -> None:
-        if said.type == "error" and _INTERRUPTED not in said.text:
-            troubles.append(f"console: {said.text}")
+    def on_console(message: ConsoleMessage) -> None:
+        if message.type == "error" and _INTERRUPTED not in message.text:
+            problems.append(f"console: {message.text}")
 
     with browser.new_context(service_workers="block", **options) as context:
         steady(context)
-        context.route(_leaves, refuse)
-        context.set_default_timeout(PATIENCE_MS)
+        context.route(_is_external, refuse)
+        context.set_default_timeout(TIMEOUT_MS)
         empty = context.new_page()
-        empty.on("pageerror", lambda error: troubles.append(f"a script failed: {error.stack or error}"))
-        empty.on("console", hear)
-        empty.on("websocket", lambda opened: troubles.append(opened.url) if _leaves(opened.url) else None)
+        empty.on("pageerror", lambda error: problems.append(f"a script failed: {error.stack or error}"))
+        empty.on("console", on_console)
+        empty.on("websocket", lambda opened: problems.append(opened.url) if _is_external(opened.url) else None)
         yield empty
-    assert troubles == []
+    assert problems == []
 
 
 def steady(context: BrowserContext) -> None:
-    """Has Playwright fetch pages, scripts and styles, which nobody asks for again if Chromium drops them. What scripts
-    ask for is left to the browser and its rules."""
+    """Fetches pages, scripts and styles through Playwright, because nothing retries them if Chromium drops them.
+
+    Requests made by scripts still go through the browser and its security rules.
+    """
     from playwright.sync_api import Error
 
     def fetch(route: Route) -> None:
@@ -89,9 +89,9 @@ def steady(context: BrowserContext) -> None:
             else:
                 route.fallback()
 
-    context.route(lambda url: urlsplit(url).hostname in _OWN_HOSTS, fetch)
+    context.route(lambda url: urlsplit(url).hostname in _LOOPBACK_HOSTS, fetch)
 
 
-def _leaves(url: str) -> bool:
+def _is_external(url: str) -> bool:
     parts = urlsplit(url)
-    return parts.scheme in ("http", "https", "ws", "wss") and parts.hostname not in _OWN_HOSTS
+    return parts.scheme in ("http", "https", "ws", "wss") and parts.hostname not in _LOOPBACK_HOSTS

@@ -1,4 +1,4 @@
-"""`raftstorm`, as a test calls it."""
+"""Runs the `raftstorm` command in the test's process."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from raftstorm.harness.cli import main
 
 
 def command(*arguments: str) -> int:
-    """Its exit code."""
+    """Returns the exit code."""
     with pytest.raises(SystemExit) as exit_:
         main(list(arguments))
     return int(exit_.value.code or 0)

@@ -1,5 +1,8 @@
-"""Tests marked `docker` need an engine and the node image. Where either cannot be had they are skipped, with the reason
-that a user would be told; the image is built by the first process that wants it, while the others wait."""
+"""Shared fixtures and hooks.
+
+Tests marked `docker` need an engine and the node image, and are skipped with a reason if either is unavailable. The
+first worker that needs the image builds it while the others wait.
+"""
 
 from __future__ import annotations
 
@@ -18,34 +21,33 @@ from xdist.scheduler import Scheduling
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.run.runtime_tuning import tune_process
-from tests.order import FromBothEnds, arrange, give_way, workers
+from tests.scheduling import TwoEndedScheduling, lower_priority, sort_tests, worker_count
 
-pytest_plugins = ["tests.browser"]  # its fixtures
+pytest_plugins = ["tests.browser"]
 
-# How long an example takes says what else the machine does. Examples are the same every time: a change that breaks
-# something is told from one that does not, and `--hypothesis-seed=1`, or another number, looks for others.
+# No deadline, because timing depends on the machine's load. Examples are fixed so that failures are reproducible;
+# `--hypothesis-seed=N` tries others.
 settings.register_profile("raftstorm", deadline=None, derandomize=True)
 settings.load_profile("raftstorm")
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Scheduling | None:
-    """For `--dist loadfile`, which is the default here."""
-    return FromBothEnds(config, log) if config.getvalue("dist") == "loadfile" else None
+    return TwoEndedScheduling(config, log) if config.getvalue("dist") == "loadfile" else None
 
 
 def pytest_xdist_auto_num_workers() -> int:
-    return workers()
+    return worker_count()
 
 
 def pytest_configure(config: pytest.Config) -> None:
     tune_process()
     if (worker := getattr(config, "workerinput", None)) is not None:
-        give_way(worker["workerid"])
+        lower_priority(worker["workerid"])
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """What is collected stays until the end: to look for garbage in it takes a third of the time."""
+    """Pauses garbage collection, which would take a third of the collection time and free nothing."""
     gc.disable()
     try:
         return (yield)
@@ -56,12 +58,12 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    arrange(items)
+    sort_tests(items)
 
 
 @pytest.fixture
 def in_a_folder_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """For commands that write below the folder in which they are started."""
+    """For commands that write into the current directory."""
     monkeypatch.chdir(tmp_path)
 
 
@@ -75,7 +77,7 @@ def image_or_reason() -> tuple[str | None, str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Before any fixture: those of a module bring clusters up."""
+    """Skips before any fixture runs, because module-scoped fixtures start clusters."""
     if item.get_closest_marker("docker") is not None:
         image, reason = image_or_reason()
         if image is None:
@@ -93,7 +95,7 @@ def node_image() -> str:
 
 @pytest.fixture
 def name() -> str:
-    """Of a run that is this test's own."""
+    """A unique run name."""
     return f"test-{uuid4().hex[:8]}"
 
 

@@ -1,7 +1,6 @@
-"""Random choices for property tests.
+"""A Hypothesis strategy for seeded random number generators.
 
-Hypothesis can make every choice itself, and then shrinks them one by one. That takes ten times as long as the checks
-here; with a seed alone it finds the same, and as a seed decides everything elsewhere, it does here.
+Letting Hypothesis make and shrink every choice takes ten times as long as the checks themselves, for no gain.
 """
 
 from __future__ import annotations

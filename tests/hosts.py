@@ -1,7 +1,6 @@
-"""Hosts for runs over SSH: containers that are taken for somebody's machines. They have an SSH daemon and what a node
-needs, nothing of raftstorm's, and are reached through an inventory alone.
+"""Containers that stand in for SSH hosts. They have sshd and a node's prerequisites, but nothing of raftstorm.
 
-Three users log in with one key: root; `storm`, who may use sudo; and `plain`, who may not.
+Three users share one key: root, `storm` (with sudo) and `plain` (without).
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.control.keys import generate, private_text, public_text
 
 _DISKS = ("/var/lib/raftstorm", "/home")
-_LOOKS = {
+_INSPECTIONS = {
     "clock": "date +%s.%N",
     "files": f"(find / -xdev -maxdepth 3; find /root /tmp /run /dev/shm {' '.join(_DISKS)}) | grep -v /sudo | sort -u",
     "rules": 'for table in filter nat mangle raw security; do iptables -t $table -S | sed "s/^/$table /"; done',
@@ -36,15 +35,13 @@ _LOOKS = {
     "sockets": "ss -Hlntux | awk '{ print $1, $5 }'",
     "processes": "ps -eo stat=,user=,args=",
 }
-"""What is looked at on a host -> the command that prints it."""
-_PASSING = re.compile(r"Z|\S+ +\S+ +(sshd|ps -eo stat|sh -c while)")
-"""Processes that are dead (the container's init is about to bury them); those of sshd, which end a little after their
-sessions; and those that look."""
-_DYING = r"while ps -eo stat=,args= | grep -q '^[^Z ]* *\['; do sleep 0.05; done; "
-"""Returns when no process is at its end: it has no command and no environment by then, nothing to know it by, and on a
-busy machine it keeps its sockets for a while."""
+"""The commands that print each part of a host's state."""
+_TRANSIENT = re.compile(r"Z|\S+ +\S+ +(sshd|ps -eo stat|sh -c while)")
+"""Processes to ignore: zombies, sshd sessions that are about to end, and the inspection commands themselves."""
+_WAIT_FOR_EXITS = r"while ps -eo stat=,args= | grep -q '^[^Z ]* *\['; do sleep 0.05; done; "
+"""Waits for exiting processes, which cannot be identified any more but may keep their sockets for a while."""
 
-LOOKS, LOOK_AGAIN_S = 4, 0.5
+ATTEMPTS, RETRY_INTERVAL_S = 4, 0.5
 
 ROOT, SUDOER, PLAIN = "root", "storm", "plain"
 
@@ -69,13 +66,13 @@ printf '%s\\n' 'HostKey /etc/ssh/key' 'AuthorizedKeysFile /etc/ssh/admitted' 'St
 unset HOST_KEY CLIENT_KEY; /usr/sbin/sshd; exec sleep infinity"""
 
 
-_UP = "until ps -eo args= | grep -qx 'sleep infinity' && ss -Hltn | grep -q ':22 '; do sleep 0.1; done"
-"""Returns when the machine has started: what it looks like before that is nothing to compare with."""
+_WAIT_FOR_BOOT = "until ps -eo args= | grep -qx 'sleep infinity' && ss -Hltn | grep -q ':22 '; do sleep 0.1; done"
+"""Waits until the host has booted, so that its state can serve as a baseline."""
 
 
 @dataclass
 class Machine:
-    """One host. What is done to it here goes through the engine, not through SSH."""
+    """One host, controlled through the Docker engine rather than SSH."""
 
     name: str
     container: Any
@@ -85,15 +82,18 @@ class Machine:
     client_port: int
 
     def run(self, command: str) -> str:
-        """What it printed. By the engine's own client: docker-py reads past its buffer, and so loses what comes in one
-        piece with the answer's header (its issues 425 and 3332)."""
+        """Returns the command's output.
+
+        It uses the Docker CLI, because docker-py loses output that arrives with the response header (its issues 425
+        and 3332).
+        """
         words = ["docker", "exec", str(self.container.id), "sh", "-c", command]
         done = subprocess.run(words, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
     def entry(self, **others: Any) -> str:
-        """Its table in an inventory."""
+        """Returns the host's table for an inventory."""
         values = {
             "name": self.name,
             "address": "127.0.0.1",
@@ -107,16 +107,16 @@ class Machine:
         return "\n".join(["[[host]]", *lines, ""])
 
     def state(self) -> dict[str, list[str]]:
-        """All that a run could leave there. Of the clock: by how much it is wrong, where it is."""
+        """Returns everything that a run could leave behind, including a wrong clock."""
         began_s = time.time()
-        printed = self.run(_DYING + "; printf '\f'; ".join(_LOOKS.values())).split("\f")
+        printed = self.run(_WAIT_FOR_EXITS + "; printf '\f'; ".join(_INSPECTIONS.values())).split("\f")
         ended_s = time.time()
-        state = {what: sorted(text.splitlines()) for what, text in zip(_LOOKS, printed, strict=True)}
+        state = {what: sorted(text.splitlines()) for what, text in zip(_INSPECTIONS, printed, strict=True)}
         off_s = float(state["clock"][0]) - began_s
         return {
             **state,
             "clock": [] if 0 <= off_s <= ended_s - began_s else [f"a clock that is off by {off_s:+.3f} s"],
-            "processes": sorted(line.split(maxsplit=1)[1] for line in state["processes"] if not _PASSING.match(line)),
+            "processes": sorted(line.split(maxsplit=1)[1] for line in state["processes"] if not _TRANSIENT.match(line)),
         }
 
 
@@ -132,7 +132,7 @@ class Hosts:
         self.key_path.write_text(private_text(self.client_key))
 
     def inventory(self, *, user: str = ROOT, name: str = "hosts.toml", **shared: Any) -> str:
-        """A file with all of them; its path. `shared`: what stands before the first host."""
+        """Writes an inventory of all hosts and returns its path. `shared` are the top-level settings."""
         values = {"user": user, "key": str(self.key_path), "become": "sudo" if user == SUDOER else "none", **shared}
         lines = [f"{key.replace('_', '-')} = {value!r}" for key, value in values.items() if value is not None]
         path = self.folder / name
@@ -143,12 +143,11 @@ class Hosts:
         return [machine.state() for machine in self.machines]
 
     def changes(self, before: Sequence[Mapping[str, list[str]]]) -> list[str]:
-        """What is there now and was not then, or the other way, in words. Only what stays so: on a busy machine some
-        storage drivers leave a file out of a listing."""
-        for _ in range(LOOKS - 1):
+        """Lists lasting differences from `before`. Under load, some storage drivers briefly omit files."""
+        for _ in range(ATTEMPTS - 1):
             if not self._changes(before):
                 return []
-            time.sleep(LOOK_AGAIN_S)
+            time.sleep(RETRY_INTERVAL_S)
         return self._changes(before)
 
     def _changes(self, before: Sequence[Mapping[str, list[str]]]) -> list[str]:
@@ -164,8 +163,7 @@ class Hosts:
 
 @contextmanager
 def hosts(names: Sequence[str], base: str, folder: Path, settings: Mapping[str, str] | None = None) -> Iterator[Hosts]:
-    """`base`: the node image, which has what a node needs. `settings`: of their kernels' network, by sysctl's names.
-    Their run's name is their own."""
+    """Starts hosts under a unique run name. `base` is the node image, and `settings` are network sysctls."""
     run, client_key = f"test-hosts-{uuid4().hex[:8]}", generate()
     labels = {RUN_LABEL: run, OWNER_LABEL: owner()}
     with closing(connect()) as client:
@@ -177,7 +175,7 @@ def hosts(names: Sequence[str], base: str, folder: Path, settings: Mapping[str, 
                 _machine(client, image, network.name, labels, name, client_key, settings or {}) for name in names
             )
             for machine in made:
-                machine.run(_UP)
+                machine.run(_WAIT_FOR_BOOT)
             yield Hosts(folder, made, client_key)
         finally:
             for machine in made:
@@ -205,25 +203,25 @@ def _machine(
         cap_add=["NET_ADMIN"],
         sysctls=dict(settings),
         network=network,
-        # A disk like a machine's: some storage drivers of images make reading a file a thousand times dearer.
+        # Volumes, because some image storage drivers make reading a file a thousand times slower.
         mounts=[Mount(target=target, source=None, type="volume", labels=labels) for target in _DISKS],
         init=True,
         detach=True,
     )
     container.reload()
-    facts = container.attrs["NetworkSettings"]
+    network_settings = container.attrs["NetworkSettings"]
     return Machine(
         name=name,
         container=container,
         host_key=host_key,
-        address=facts["Networks"][network]["IPAddress"],
-        ssh_port=int(facts["Ports"]["22/tcp"][0]["HostPort"]),
-        client_port=int(facts["Ports"]["8000/tcp"][0]["HostPort"]),
+        address=network_settings["Networks"][network]["IPAddress"],
+        ssh_port=int(network_settings["Ports"]["22/tcp"][0]["HostPort"]),
+        client_port=int(network_settings["Ports"]["8000/tcp"][0]["HostPort"]),
     )
 
 
 def host_image(client: docker.DockerClient, base: str) -> str:
-    """Its tag. It is built where there is none yet."""
+    """Builds the image if necessary and returns its tag."""
     dockerfile = DOCKERFILE.format(base=base, boot=BOOT.replace("\\", "\\\\").replace('"', '\\"'))
     tag = f"raftstorm/test-host:{sha256(dockerfile.encode()).hexdigest()[:12]}"
     try:

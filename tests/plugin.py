@@ -1,4 +1,4 @@
-"""A package of somebody's, as if it was installed: the code of a page of the manual, with its entry point."""
+"""Installs an example from the manual as a plug-in package with an entry point."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from tests.paths import manual_page
 
 
 def install_from(page: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The page's first block of Python becomes the module that its first block of TOML names."""
+    """Writes the page's first Python block to the module that its first TOML block names."""
     text = (manual_page(page)).read_text("utf-8")
     code, points = (re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)[0] for language in ("python", "toml"))
     ((group, names),) = tomllib.loads(points)["project"]["entry-points"].items()
-    ((name, where),) = names.items()
-    module = where.partition(":")[0]
+    ((name, target),) = names.items()
+    module = target.partition(":")[0]
     path = folder / (module.replace(".", "/") + ".py")
     path.parent.mkdir(parents=True)
     path.write_text(code)
-    facts = folder / f"{module.partition('.')[0]}-1.dist-info"
-    facts.mkdir()
-    (facts / "METADATA").write_text("Metadata-Version: 2.1\nName: my-package\nVersion: 1\n")
-    (facts / "entry_points.txt").write_text(f"[{group}]\n{name} = {where}\n")
+    metadata = folder / f"{module.partition('.')[0]}-1.dist-info"
+    metadata.mkdir()
+    (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: my-package\nVersion: 1\n")
+    (metadata / "entry_points.txt").write_text(f"[{group}]\n{name} = {target}\n")
     monkeypatch.syspath_prepend(str(folder))

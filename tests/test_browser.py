@@ -1,4 +1,4 @@
-"""The page that other tests use notices what it is there for."""
+"""The browser fixture detects script errors and requests to other hosts."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from playwright.sync_api import Browser, Page
 from tests.browser import opened
 
 
-def test_a_page_without_trouble(page: Page) -> None:
+def test_a_clean_page_passes(page: Page) -> None:
     page.set_content("<p>here</p><img src='data:image/gif;base64,R0lGODlhAQABAAAAACw='>")
     assert page.inner_text("p") == "here"
 
 
 @pytest.mark.parametrize(
-    ("content", "trouble"),
+    ("content", "problem"),
     [
         ("<script>nonsense()</script>", "nonsense is not defined"),
         ("<script>console.error('odd')</script>", "console: odd"),
-        ("<img src='http://elsewhere.invalid/a.png'>", "asked another host: http://elsewhere.invalid/a.png"),
+        ("<img src='http://elsewhere.invalid/a.png'>", "request to another host: http://elsewhere.invalid/a.png"),
         ("<script>new WebSocket('ws://elsewhere.invalid/')</script>", "ws://elsewhere.invalid/"),
     ],
 )
-def test_trouble_fails_the_test(content: str, trouble: str, browser: Browser) -> None:
-    with pytest.raises(AssertionError, match=trouble):
+def test_a_problem_fails_the_test(content: str, problem: str, browser: Browser) -> None:
+    with pytest.raises(AssertionError, match=problem):
         show(browser, content)
 
 

@@ -32,14 +32,14 @@ def commands(page: Path) -> set[str]:
 
 
 def options(line: str) -> set[str]:
-    """Those of the command that the line calls. Raises UsageError if there is no such command."""
+    """Returns the options of the command that the line calls. Raises UsageError for an unknown command."""
     command: click.Command | None = cli
     words = line.split()
     while isinstance(command, click.Group) and words and not words[0].startswith("-"):
         _, command, words = command.resolve_command(click.Context(command), words)
     assert command is not None
     if command.context_settings.get("ignore_unknown_options"):
-        return {*OPTION.findall(line)}  # words of a session, which tests/live knows
+        return {*OPTION.findall(line)}  # live commands, which tests/harness/live covers
     return {name for each in command.params for name in (*each.opts, *each.secondary_opts)} | {"--help"}
 
 
@@ -50,21 +50,21 @@ def test_commands_have_these_options(page: Path) -> None:
 
 
 def test_commands_are_found() -> None:
-    """In blocks, in sentences, and where they continue on the next line."""
+    """Commands are extracted from code blocks, inline code and continued lines."""
     shown = set.union(*map(commands, PAGES))
     assert len(shown) > 80
     assert {"run --nemesis all --time-limit 120", "do kill leader --for 5s"} <= shown
     assert any("--judge-reads linearizable --nemesis kill,partition,pause" in line for line in shown)
 
 
-def test_the_first_run_that_is_shown_prints_this(tmp_path: Path) -> None:
-    """Whoever tries it sees the same, except for the time in the run's name."""
+def test_readme_sample_output(tmp_path: Path) -> None:
+    """The README's sample output is exact, except for the timestamp in the run's name."""
     [block] = [block for _, block in FENCED.findall(PAGES[0].read_text("utf-8")) if block.startswith("$ raftstorm run")]
-    asked, *shown = block.splitlines()
-    words = [sys.executable, "-m", "raftstorm", *asked.split()[2:]]
-    done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 1
-    assert [re.sub(r"\d+T\d+", "", line) for line in done.stdout.splitlines()[: len(shown)]] == [
+    command, *shown = block.splitlines()
+    words = [sys.executable, "-m", "raftstorm", *command.split()[2:]]
+    process = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert process.returncode == 1
+    assert [re.sub(r"\d+T\d+", "", line) for line in process.stdout.splitlines()[: len(shown)]] == [
         re.sub(r"\d+T\d+", "", line) for line in shown
     ]
 
@@ -88,6 +88,6 @@ def test_programs_run(page: str, before: str, prints: str, tmp_path: Path) -> No
     (latest / "history.jsonl").write_bytes(HISTORY.read_bytes())
     (tmp_path / "history.edn").write_text("{:process 0, :type :invoke, :f :read}{:process 0, :type :ok, :f :read}")
     code = before.format(str(HISTORY)) + program.replace("seed=7", "seed=7, time_limit=2, nemesis='none'")
-    done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    assert re.match(prints, done.stdout)
+    process = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
+    assert re.match(prints, process.stdout)

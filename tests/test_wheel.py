@@ -1,5 +1,4 @@
-"""The package as users install it: beside projects that have packages of the names that our rooms once had, and with
-programs and plug-ins that were written for these names."""
+"""Tests the installed package, including programs and plug-ins that use the first release's top-level names."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ from raftstorm.results.store import DEFAULT_ROOT
 from tests.paths import ROOT
 
 FAULT = ROOT / "tests" / "released" / "version_0_1_0" / "fault_plug_in.py"
-ROOMS = ("checkers", "harness", "node_image", "results", "workloads")
+PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
 
 SMALL = ("--nodes", "3", "--rate", "60", "--seed", "1")
 
@@ -90,7 +89,7 @@ WORKLOAD = Objects(
     last=read_by_all,  # reads at the end, when all faults are lifted
 )
 '''
-"""As the manual of version 0.1.0 told to write one."""
+"""The example workload from the first release's manual."""
 
 TESTS = """
 import sys
@@ -107,7 +106,7 @@ def test_failover(raftstorm_cluster):
 """
 
 
-def built_from(source: Path, folder: Path) -> Path:
+def build_wheel(source: Path, folder: Path) -> Path:
     command = [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "--no-build-isolation", "-w", folder, source]
     subprocess.run(command, check=True, env={**os.environ, "PIP_DISABLE_PIP_VERSION_CHECK": "1"})
     (built,) = folder.glob("*.whl")
@@ -116,47 +115,47 @@ def built_from(source: Path, folder: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return built_from(ROOT, tmp_path_factory.mktemp("wheel"))
+    return build_wheel(ROOT, tmp_path_factory.mktemp("wheel"))
 
 
 @pytest.fixture(scope="module")
 def python(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """An environment that has the package, and what it depends on from here."""
+    """A virtual environment with the wheel installed. Dependencies come from the current environment."""
     folder = tmp_path_factory.mktemp("environment")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
     python = folder / "bin" / "python"
     install = ["install", "-q", "--no-deps", "--no-compile", wheel]  # most modules are never imported there
     subprocess.run([sys.executable, "-m", "pip", "--python", python, *install], check=True)
     (packages,) = folder.glob("lib/python*/site-packages")
-    # A folder on the path: the links in it, to this checkout for one, are not followed.
+    # The .pth files in a directory added this way are not processed, so the checkout stays invisible.
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
     return python
 
 
-def ran(command: list[str | Path], folder: Path) -> str:
+def output_of(command: list[str | Path], folder: Path) -> str:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
-    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    process = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
+    return process.stdout
 
 
 def test_only_our_own_name_is_taken(wheel: Path) -> None:
     names = zipfile.ZipFile(wheel).namelist()
     tops = {name.split("/")[0] for name in names}
     assert {top for top in tops if not top.startswith("raftstorm-")} == {"raftstorm", "raftstorm_old_names.pth"}
-    assert {f"raftstorm/{room}/__init__.py" for room in ROOMS} <= set(names)
+    assert {f"raftstorm/{package}/__init__.py" for package in PACKAGES} <= set(names)
     assert "raftstorm/node_image/Dockerfile" in names
 
 
 def test_a_source_distribution_has_everything(wheel: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", tmp_path], cwd=ROOT, check=True)
     (packed,) = tmp_path.glob("*.tar.gz")
-    with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(built_from(packed, tmp_path)) as other:
+    with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(build_wheel(packed, tmp_path)) as other:
         assert sorted(other.namelist()) == sorted(ours.namelist())
 
 
-def test_what_commands_write_in_a_checkout_is_ours_alone() -> None:
-    """Runs lie beside the code of the room `results`."""
+def test_output_directories_are_ignored_and_not_packaged() -> None:
+    """In a checkout, output directories share results/ with source code."""
     roots = {str(root) for root in (DEFAULT_ROOT, search_store.ROOT, STORES, nightly_store.ROOT)}
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
     assert {path.removeprefix("/raftstorm/") for path in build["exclude"]} == roots
@@ -165,30 +164,34 @@ def test_what_commands_write_in_a_checkout_is_ours_alone() -> None:
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    """It has packages of the names that our rooms once had."""
-    for room in ROOMS:
-        (tmp_path / room).mkdir()
-        (tmp_path / room / "__init__.py").write_text(f"OWNER = 'user of {room}'")
+    """A project whose own packages have the first release's top-level names."""
+    for package in PACKAGES:
+        (tmp_path / package).mkdir()
+        (tmp_path / package / "__init__.py").write_text(f"OWNER = 'user of {package}'")
     return tmp_path
 
 
 def test_a_project_with_packages_of_these_names(python: Path, project: Path) -> None:
-    print_owners = f"import {', '.join(ROOMS)}; print({', '.join(f'{room}.OWNER' for room in ROOMS)}, sep=',')"
-    assert ran([python, "-c", print_owners], project).strip() == ",".join(f"user of {room}" for room in ROOMS)
+    print_owners = (
+        f"import {', '.join(PACKAGES)}; print({', '.join(f'{package}.OWNER' for package in PACKAGES)}, sep=',')"
+    )
+    assert output_of([python, "-c", print_owners], project).strip() == ",".join(
+        f"user of {package}" for package in PACKAGES
+    )
     command = [python.parent / "raftstorm", "run", "--cluster", "sim", "--time-limit", "2", "--nemesis", "none"]
-    ran([*command, *SMALL, "--name", "here"], project)
+    output_of([*command, *SMALL, "--name", "here"], project)
     assert (project / "results" / "runs" / "here" / "verdict.json").exists()
-    assert "faults" in ran([python.parent / "raftstorm", "docs"], project)
+    assert "faults" in output_of([python.parent / "raftstorm", "docs"], project)
 
 
 def test_the_pytest_plugin_in_such_a_project(python: Path, project: Path) -> None:
-    """Found by itself. Nothing but the plugin comes into the process of the tests."""
+    """pytest discovers the plug-in, which imports nothing else into the test process."""
     (project / "test_failover.py").write_text(TESTS)
-    assert "1 passed" in ran([python, "-m", "pytest", "-p", "no:cacheprovider"], project)
+    assert "1 passed" in output_of([python, "-m", "pytest", "-p", "no:cacheprovider"], project)
 
 
 def test_programs_for_the_old_names(python: Path, tmp_path: Path) -> None:
-    assert "Verdict.INVALID" in ran([python, "-c", PROGRAM], tmp_path)
+    assert "Verdict.INVALID" in output_of([python, "-c", PROGRAM], tmp_path)
 
 
 def test_plug_ins_for_the_old_names(python: Path, tmp_path: Path) -> None:
@@ -202,7 +205,7 @@ def test_plug_ins_for_the_old_names(python: Path, tmp_path: Path) -> None:
     points = "[raftstorm.workloads]\nmine = old_plug_in:WORKLOAD\n[raftstorm.faults]\nhalt = old_fault:FAULT\n"
     (about / "entry_points.txt").write_text(points)
     command = [python.parent / "raftstorm", "run", "--cluster", "sim", "--workload", "mine", "--time-limit", "5"]
-    said = ran([*command, "--nemesis", "halt", "--nemesis-interval", "1", *SMALL, "--name", "old"], tmp_path)
-    assert "my-counters: " in said
+    output = output_of([*command, "--nemesis", "halt", "--nemesis-interval", "1", *SMALL, "--name", "old"], tmp_path)
+    assert "my-counters: " in output
     history = (tmp_path / "results" / "runs" / "old" / "history.jsonl").read_text()
     assert '"action":"end","kind":"halt"' in history

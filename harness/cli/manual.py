@@ -14,6 +14,7 @@ from raftstorm.harness.errors import CannotRun
 
 SHARED = "share/doc/raftstorm"
 """Where a package installs the pages, below the environment's folder (pyproject.toml)."""
+RENAMED_PAGES = {"door-protocol": "control-protocol", "places": "backends"}
 
 
 @click.command()
@@ -25,14 +26,16 @@ def docs(page: str | None, debug: bool) -> None:
     if page is None:
         width = max(map(len, pages))
         click.echo("".join(f"{name:{width}}  {_title(path)}\n" for name, path in pages.items()), nl=False)
-    elif page.removesuffix(".md") in pages:
-        _show(pages[page.removesuffix(".md")].read_text("utf-8"))
-    else:
+        return
+    name = Path(page).name.removesuffix(".md")
+    name = RENAMED_PAGES.get(name, name)
+    if name not in pages:
         raise plugins.unknown("page", page, list(pages))
+    _show(pages[name].read_text("utf-8"))
 
 
 def _pages() -> dict[str, Path]:
-    """Name of the page -> its file. Raises CannotRun."""
+    """Returns the file of each page, by name."""
     checkout = Path(__file__).resolve().parents[2] / "docs"
     if (checkout / "internals" / "architecture.md").is_file():
         found = list(checkout.rglob("*.md"))

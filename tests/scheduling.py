@@ -1,11 +1,10 @@
-"""In which order pytest's workers take the files of tests, so that the machine always has something to compute.
+"""Schedules test files so that the CPUs stay busy.
 
-Tests with real nodes mostly wait: for elections, for faults, for an engine. Every other worker takes these first, the
-longest before all others. The rest begin at the other end, with tests that only compute, and give way to whoever else
-wants a core. So the cores always have work, real nodes have them when they need them, and nobody is left alone with a
-long test at the end.
+Tests with real nodes mostly wait for elections, faults or the Docker engine. Half of the workers take those first,
+longest first. The other half run at a lower priority and start from the other end, with the CPU-bound tests. Real nodes
+therefore get a CPU when they need one, and no worker is left with a long file at the end.
 
-A file stays with one worker, where its clusters come up once.
+A file stays on one worker, so that its clusters start only once.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ import pytest
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
-WAITING: Final = (
+IO_BOUND: Final = (
     "tests/harness/cluster/hosts/test_hosts.py",
     "tests/harness/systems/etcd/test_promises.py",
     "tests/end_to_end/conformance/test_places.py",
@@ -45,9 +44,9 @@ WAITING: Final = (
     "tests/harness/live/test_terminal.py",
     "tests/harness/cluster/hosts/test_command.py",
 )
-"""Files with real nodes, the longest first. `pytest --durations=60` shows who belongs here, and who below."""
+"""Files with real nodes, longest first. `pytest --durations=60` helps to update both lists."""
 
-COMPUTING: Final = (
+CPU_BOUND: Final = (
     "tests/harness/batch/test_dask.py",
     "tests/harness/simulation/test_simulate.py",
     "tests/harness/live/time_travel/test_session.py",
@@ -59,17 +58,16 @@ COMPUTING: Final = (
     "tests/harness/simulation/test_changed_node.py",
     "tests/harness/live/test_early_judge.py",
 )
-"""Those that compute for long, the longest first."""
+"""CPU-bound files, longest first."""
 
 
-PATIENCE: Final = 10
-"""As `nice` counts."""
+NICENESS: Final = 10
 
 
-def arrange(items: list[pytest.Item]) -> None:
-    """What waits, then all other files, those with the most tests last, and at the end what computes for long."""
-    ranks = {name: (0, rank) for rank, name in enumerate(WAITING)}
-    ranks |= {name: (2, -rank) for rank, name in enumerate(COMPUTING)}
+def sort_tests(items: list[pytest.Item]) -> None:
+    """Puts I/O-bound files first and CPU-bound files last, with the rest between them by number of tests."""
+    ranks = {name: (0, rank) for rank, name in enumerate(IO_BOUND)}
+    ranks |= {name: (2, -rank) for rank, name in enumerate(CPU_BOUND)}
     sizes = Counter(file_of(item.nodeid) for item in items)
     items.sort(key=lambda item: ranks.get(file := file_of(item.nodeid), (1, sizes[file])))
 
@@ -78,24 +76,23 @@ def file_of(nodeid: str) -> str:
     return nodeid.partition("::")[0]
 
 
-class FromBothEnds(LoadFileScheduling):
+class TwoEndedScheduling(LoadFileScheduling):
     def _assign_work_unit(self, node: WorkerController) -> None:
-        if computes(node.gateway.id):
+        if is_background_worker(node.gateway.id):
             self.workqueue.move_to_end(next(reversed(self.workqueue)), last=False)
         super()._assign_work_unit(node)
 
 
-def computes(worker: str) -> bool:
-    """By its name, gw0 or the like, which it knows too: workers report to the scheduler in any order."""
+def is_background_worker(worker: str) -> bool:
+    """Decides by the worker's name (gw0, gw1, ...), because workers register with the scheduler in any order."""
     return int(worker.removeprefix("gw")) % 2 == 1
 
 
-def workers() -> int:
-    """More than there are cores: at any moment some of them wait."""
+def worker_count() -> int:
+    """More workers than CPUs, because some are always waiting."""
     return len(os.sched_getaffinity(0)) + 2 if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-def give_way(worker: str) -> None:
-    """Called in that worker."""
-    if computes(worker):
-        os.nice(PATIENCE)
+def lower_priority(worker: str) -> None:
+    if is_background_worker(worker):
+        os.nice(NICENESS)

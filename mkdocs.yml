@@ -1,0 +1,89 @@
+# `mkdocs serve` previews the manual. CI runs `mkdocs build`, which fails on a broken link or a page missing from `nav`.
+site_name: raftstorm
+site_dir: build/site
+strict: true
+use_directory_urls: false  # so that the site also opens from disk
+exclude_docs: |
+  target/
+  __pycache__/
+  results/
+
+theme:
+  name: readthedocs
+  highlightjs: false  # it would be loaded from a CDN
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+markdown_extensions:
+  - attr_list
+  - mkdocs-click
+  - pymdownx.superfences
+  - toc: {permalink: true}
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          options:
+            heading_level: 3
+            show_root_heading: true
+            show_source: false
+            show_signature_annotations: true
+            separate_signature: true
+            members_order: source
+            filters: ["!^_"]
+
+nav:
+  - index.md
+  - getting-started.md
+  - Guides:
+      - guides/running.md
+      - guides/test-your-system.md
+      - guides/compose.md
+      - guides/replay.md
+      - guides/live.md
+      - guides/testing.md
+      - guides/schedules.md
+      - guides/exploring.md
+      - guides/raft-libraries.md
+      - guides/nightly.md
+      - guides/serve.md
+      - guides/checking.md
+      - guides/adding-a-system.md
+      - guides/adding-a-workload.md
+      - guides/adding-a-fault.md
+      - guides/adding-a-checker.md
+  - Reference:
+      - reference/cli.md
+      - reference/api.md
+      - reference/backends.md
+      - reference/faults.md
+      - reference/workloads.md
+      - reference/read-modes.md
+      - reference/transactions.md
+      - reference/invariants.md
+      - reference/causes.md
+      - reference/etcd.md
+      - reference/nats.md
+      - reference/rabbitmq.md
+      - reference/history-format.md
+      - reference/messages-format.md
+      - reference/trace-format.md
+      - reference/storage-format.md
+      - reference/client-protocol.md
+      - reference/control-protocol.md
+      - reference/node-protocol.md
+      - reference/compatibility.md
+  - Internals:
+      - internals/architecture.md
+      - internals/checkers.md
+      - internals/how-faults-work.md
+      - internals/simulation.md
+      - internals/bugs.md
+      - internals/findings.md
+      - internals/dependencies.md
