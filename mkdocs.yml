@@ -4,6 +4,7 @@ site_dir: build/site
 strict: true
 use_directory_urls: false  # so that the site also opens from disk
 exclude_docs: |
+  /mkdocs_hooks.py
   target/
   __pycache__/
   results/
@@ -19,10 +20,10 @@ validation:
   anchors: warn
 
 markdown_extensions:
-  - attr_list
-  - mkdocs-click
   - pymdownx.superfences
   - toc: {permalink: true}
+
+hooks: [docs/mkdocs_hooks.py]
 
 plugins:
   - search

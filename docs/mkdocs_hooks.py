@@ -1,0 +1,24 @@
+"""Appends the --help of every command to reference/cli.md when the site is built."""
+
+from collections.abc import Iterator
+
+import click
+from mkdocs.structure.pages import Page
+
+from raftstorm.harness.cli.app import cli
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    if page.file.src_uri != "reference/cli.md":
+        return markdown
+    root = click.Context(cli, info_name="raftstorm", terminal_width=90, **cli.context_settings)
+    return "\n".join([markdown, *help_sections(root)])
+
+
+def help_sections(context: click.Context) -> Iterator[str]:
+    yield f"## {context.command_path}\n\n```text\n{context.get_help()}\n```\n"
+    if isinstance(group := context.command, click.Group):
+        for name in group.list_commands(context):
+            command = group.get_command(context, name)
+            assert command is not None
+            yield from help_sections(click.Context(command, info_name=name, parent=context))
