@@ -21,7 +21,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.first_failure import reproduces
 from raftstorm.harness.exploring.replay_messages import Baseline, ForkResult, ReplayError, ReplayRequest
 from raftstorm.harness.nemesis.commands import Command
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, turned
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.simulation.forking import fork
@@ -84,7 +84,7 @@ class _ForkableCoordinator(Coordinator):
             return
         others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
         mark = f"-{len(self._experiment.forks) + 1}"
-        timetable = turned(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
+        timetable = splice_schedules(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
         self._forked = True
         self._world.spawn(self._feed(timetable[self._issued :]), name="schedule")
 

@@ -1,7 +1,7 @@
-"""The nemesis: faults, what they hit, when, and the coroutine that carries them out.
+"""The nemesis, which injects faults and heals them.
 
-Reading order: fault (what a fault is), targets, exact, grudges, partition, process, clock (the kinds),
-weighted_shuffle, commands, schedule (when), feed, log, fault_lifecycle (the life of one fault), nemesis (all of them).
+Start with fault.py (the interfaces) and targets.py, then read a kind of fault such as partition.py. schedule.py decides
+when faults happen, fault_lifecycle.py runs one fault, and nemesis.py runs all of them.
 """
 
 from raftstorm.harness.nemesis.commands import Begin, Command, End, HealAll, Stop, load_kinds

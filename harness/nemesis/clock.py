@@ -1,14 +1,12 @@
-"""Clock faults: the wall clock that a server process sees is wrong. Its monotonic clock and the host's clock never are.
+"""Clock faults, which skew the wall clock of a server process. Monotonic clocks and the host's clock never change.
 
-A variant is a shape and a target: `jump-back-leader`, `strobe-all`. Shapes:
+A variant is a shape and a target, such as `jump-back-leader` or `strobe-all`. The shapes are:
 
-- jump-forward, jump-back: one jump, which is reversed at the end.
-- strobe: there and back again, several times a second. This is the worst for a system that trusts the wall clock:
-  whenever something else goes wrong, a jump back is near.
-- drift: the clock runs fast or slow, in steps of at most 2 ms (a rate is not possible: see
-  docs/internals/how-faults-work.md).
+- jump-forward, jump-back: one jump, which is reversed when the fault ends.
+- strobe: jumps back and forth several times a second, so that any other fault coincides with a backward jump.
+- drift: the clock runs fast or slow, in steps of at most 2 ms (docs/internals/how-faults-work.md explains why).
 
-Magnitudes go from milliseconds to minutes, evenly on a logarithmic scale; most are larger than an election timeout.
+Offsets are log-uniform from milliseconds to minutes, and most exceed an election timeout.
 """
 
 from __future__ import annotations
@@ -16,20 +14,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from math import exp, log
 from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names, node_set, positive_seconds, require_free, seconds
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
-from raftstorm.harness.nemesis.targets import aimed, choose
+from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
 
-SMALL_S: Final = (0.005, 1.0)
-LARGE_S: Final = (1.0, 120.0)
-LARGE_SHARE: Final = 0.85
+SMALL_OFFSET_S: Final = (0.005, 1.0)
+LARGE_OFFSET_S: Final = (1.0, 120.0)
+LARGE_OFFSET_PROBABILITY: Final = 0.85
 STROBE_PERIOD_S: Final = (0.15, 0.5)
 DRIFT_STEP_S: Final = (0.001, 0.002)
 DRIFT_PERIOD_S: Final = 0.2
@@ -52,7 +49,7 @@ class Jump:
 
 @dataclass(frozen=True)
 class Strobe(Jump):
-    """`period_s`: the time between two jumps."""
+    """Toggles the offset every `period_s` seconds."""
 
     period_s: float
 
@@ -60,17 +57,17 @@ class Strobe(Jump):
         return {"offset_s": self.seconds, "period_s": self.period_s}
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
-        away = True
+        skewed = True
         while not stop.done():
             await world.sleep(self.period_s)
-            away = not away
-            offset_s = self.seconds if away else 0.0
+            skewed = not skewed
+            offset_s = self.seconds if skewed else 0.0
             await require(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, offset_s), prove=False)
 
 
 @dataclass(frozen=True)
 class Drift(Jump):
-    """The clock gains (or loses) `seconds` every `period_s`."""
+    """Adds `seconds` to the offset every `period_s` seconds."""
 
     period_s: float
 
@@ -85,22 +82,22 @@ class Drift(Jump):
             await require(capabilities.clocks).shift(fault, dict.fromkeys(self.targets, offset_s), prove=False)
 
 
-def magnitude(rng: Random) -> float:
-    """Seconds, rounded to the millisecond; most are above 1 s, which is longer than an election."""
-    low, high = LARGE_S if rng.random() < LARGE_SHARE else SMALL_S
-    return round(exp(rng.uniform(log(low), log(high))), 3)
+def random_offset_s(rng: Random) -> float:
+    """Return a positive offset, rounded to milliseconds."""
+    low, high = LARGE_OFFSET_S if rng.random() < LARGE_OFFSET_PROBABILITY else SMALL_OFFSET_S
+    return round(log_uniform(rng, low, high), 3)
 
 
 def _jump_forward(targets: tuple[str, ...], rng: Random) -> Jump:
-    return Jump(targets, magnitude(rng))
+    return Jump(targets, random_offset_s(rng))
 
 
 def _jump_back(targets: tuple[str, ...], rng: Random) -> Jump:
-    return Jump(targets, -magnitude(rng))
+    return Jump(targets, -random_offset_s(rng))
 
 
 def _strobe(targets: tuple[str, ...], rng: Random) -> Jump:
-    return Strobe(targets, rng.choice((-1, 1)) * magnitude(rng), round(rng.uniform(*STROBE_PERIOD_S), 3))
+    return Strobe(targets, rng.choice((-1, 1)) * random_offset_s(rng), round(rng.uniform(*STROBE_PERIOD_S), 3))
 
 
 def _drift(targets: tuple[str, ...], rng: Random) -> Jump:
@@ -125,17 +122,16 @@ class ClockFault:
     def variants(self) -> Mapping[str, Variant]:
         return {
             name: variant
-            for shape, (times, _) in _SHAPES.items()
-            for name, variant in aimed(shape=shape, times=times).items()
+            for shape, (weight, _) in _SHAPES.items()
+            for name, variant in target_variants(shape=shape, times=weight).items()
         }
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Jump:
         shape, _, target = variant.rpartition("-")
-        return _SHAPES[shape][1](choose(target, view, rng), rng)
+        return _SHAPES[shape][1](choose_nodes(target, view, rng), rng)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Jump:
-        """`nodes`, and what decides the shape: `offset_s` (a jump), `offset_s` and `period_s` (a strobe), or `step_s`
-        and optionally `period_s` (a drift)."""
+        """Accept `nodes` with `offset_s` (a jump, or a strobe if `period_s` is given) or `step_s` (a drift)."""
         check_names(details, ["nodes", "offset_s", "period_s", "step_s"], "a clock fault")
         if ("offset_s" in details) == ("step_s" in details):
             raise BadInput("a clock fault takes 'offset_s' (a jump, or with 'period_s' a strobe) or 'step_s' (a drift)")

@@ -1,26 +1,23 @@
-"""Coincidences: faults that are moved close to others.
+"""Aligns scheduled faults with each other, because some bugs need two faults within a fraction of a second.
 
-Some bugs need two faults within a fraction of a second. Independent tracks produce such a moment about once in a
-hundred faults. So on some occasions the nearest fault of another kind is moved there, and becomes a companion. The
-number of faults stays the same.
+Independent tracks produce such a coincidence about once in a hundred faults. So at certain triggers, the nearest fault
+of another kind is moved there as a companion. The number of faults stays the same.
 
-**When the leader is cut off**
+When the leader is isolated:
 
-- A clock fault turns back the leader's clock just before the cut, and lasts longer than an election. A lease on the
-  wall clock then continues when it should have ended. That shows only between the election of the next leader and the
-  moment at which the old one notices that it hears nobody, a few tenths of a second.
-- A pause stops the leader while the others elect a new one, and ends before the partition does. The old leader wakes
-  up not knowing that time has passed, and nobody can tell it: for a moment it may still answer.
-- A change of the membership makes the leader hand over a few milliseconds before the cut: it does not learn that the
-  next one is elected. A lease that it should have given up then shows. Or members leave just after the cut: the old
-  leader's log ends with a change that nobody else has.
-- A node's links are clogged until the partition is over. Then it gets the last entries of the old leader and the first
-  ones of the new leader at once, while its disk is still writing.
+- Its clock jumps back just before the cut, for longer than an election. A wall-clock lease then outlives its term. This
+  is visible for only a few tenths of a second, between the next election and the old leader stepping down.
+- It is paused while the others elect a successor, and resumed before the partition heals. It may then serve requests
+  briefly, unaware that time has passed.
+- It transfers leadership a few milliseconds before the cut and never learns the result, which exposes a lease that it
+  should have given up. Or members are removed just after the cut, so that only its log has the change.
+- A node's links are clogged until the partition heals. It then receives the old leader's last entries and the new
+  leader's first ones at once, while its disk is still writing.
 
-**When a partition ends**, nodes are killed or restarted: those that return have just replaced the end of their log, or
-have nothing but a snapshot, and their voters may have promised something to a leader that they no longer remember.
+When a partition heals, nodes are killed or restarted. Those that rejoin have just overwritten the end of their log or
+installed a snapshot, and voters may forget a vote.
 
-**While many links are slow**, the leader is killed, or voters are restarted: votes of one election arrive in the next.
+While many links are slow, the leader is killed or voters are restarted, so that votes arrive in a later election.
 """
 
 from __future__ import annotations
@@ -37,52 +34,52 @@ from raftstorm.harness.nemesis.time_slots import Slot, Window
 
 @dataclass(frozen=True)
 class Companion:
-    """A fault that is moved."""
+    """A fault that is moved next to a trigger."""
 
     kind: str
     variants: tuple[str, ...] = ()
-    """One of these; none: as it was drawn."""
+    """The variants to choose from. If empty, the fault keeps its own."""
     lag_s: tuple[float, float] = (0.0, 0.0)
-    """Between the occasion and its own beginning."""
+    """The time from the trigger to the companion's start."""
     lasts_s: tuple[float, float] | None = None
-    """None: as long as it would have lasted anyway."""
+    """The companion's duration. If None, the fault keeps its own."""
     outlasted_s: tuple[float, float] | None = None
-    """How much longer than the companion the other fault lasts, at least. None: that one's end does not change."""
+    """The triggering fault is extended to end at least this long after the companion."""
     outlasts_s: tuple[float, float] | None = None
-    """How much longer than the other fault it lasts itself."""
+    """The companion ends this long after the triggering fault."""
 
 
 @dataclass(frozen=True)
-class Occasion:
-    """The beginning, or the end, of these faults."""
+class Trigger:
+    """The start, or with `at_end` the end, of a fault that attracts a companion."""
 
     kind: str
     variants: tuple[str, ...]
-    """Empty: any."""
+    """If empty, any variant matches."""
     share: float
-    """Of them that get a companion, if there is one."""
+    """The probability that a matching fault gets a companion."""
     companions: tuple[Companion, ...]
     at_end: bool = False
 
 
-OCCASIONS: Final = (
-    Occasion(
+TRIGGERS: Final = (
+    Trigger(
         "partition",
         ("isolate-leader",),
         share=0.85,
         companions=(
-            # Longer than an election, even if the machine is so busy that it takes two seconds until a cut is complete.
+            # Outlasts an election, even if a loaded machine needs two seconds to complete the cut.
             Companion("clock", ("jump-back-leader", "strobe-leader"), lag_s=(-1.0, -0.3), lasts_s=(4.0, 6.0)),
-            # The old leader is cut off before it can hear of the election: this shows what it still believes.
+            # The old leader is isolated before it can hear of the election.
             Companion("membership", ("hand-over",), lag_s=(-0.03, -0.003)),
-            # While it still believes that it leads, and has entries of its own.
+            # The isolated leader has not stepped down yet, and has uncommitted entries.
             Companion("membership", ("one", "minority"), lag_s=(0.05, 0.15)),
-            # Also longer than an election, plus the time that a leader needs to notice that it hears nobody.
+            # Outlasts an election plus the time that a leader needs to notice that it has lost its quorum.
             Companion("pause", ("leader",), lag_s=(0.02, 0.3), lasts_s=(1.3, 2.2), outlasted_s=(0.8, 1.6)),
             Companion("packets", ("clogged-node",), lag_s=(-0.05, 0.0), outlasts_s=(0.0, 0.1)),
         ),
     ),
-    Occasion(
+    Trigger(
         "partition",
         (),
         share=0.6,
@@ -93,10 +90,10 @@ OCCASIONS: Final = (
         ),
         at_end=True,
     ),
-    Occasion(
+    Trigger(
         "packets",
         tuple(
-            f"{shape}-{place}" for shape in ("slow", "reordering", "duplicating") for place in ("everywhere", "groups")
+            f"{shape}-{scope}" for shape in ("slow", "reordering", "duplicating") for scope in ("everywhere", "groups")
         ),
         share=0.7,
         companions=(
@@ -107,54 +104,57 @@ OCCASIONS: Final = (
 )
 
 
-def coincide(
+def align_faults(
     rng: Random,
     tracks: Mapping[str, Sequence[Slot]],
     kinds: Mapping[str, FaultKind],
-    open_s: Window,
-    more: Sequence[Occasion] = (),
+    window: Window,
+    extra_triggers: Sequence[Trigger] = (),
 ) -> dict[str, list[Slot]]:
-    """The tracks, with companions moved. `more`: occasions of this run. No fault is moved twice, and companions are of
-    variants that their kinds have."""
-    free = {name: list(track) for name, track in tracks.items()}
+    """Return the tracks with companions moved to their triggers. No fault is moved twice."""
+    unmoved = {name: list(track) for name, track in tracks.items()}
     moved: dict[str, list[Slot]] = {name: [] for name in tracks}
-    for occasion in (*more, *OCCASIONS):
-        possible = [_within(companion, kinds) for companion in occasion.companions if companion.kind in kinds]
-        for number, host in enumerate(free.get(occasion.kind, ())):
-            offered = [companion for companion in possible if companion is not None and free[companion.kind]]
-            fits = not occasion.variants or host.variant in occasion.variants
-            if fits and offered and rng.random() < occasion.share:
-                companion = rng.choice(offered)
-                at_s = host.end_s if occasion.at_end else host.begin_s
-                others = free[companion.kind]
-                pulled, free[occasion.kind][number] = _pull(
-                    rng, companion, others.pop(_nearest(others, at_s)), host, at_s, open_s
+    for trigger in (*extra_triggers, *TRIGGERS):
+        possible = [
+            _with_available_variants(companion, kinds) for companion in trigger.companions if companion.kind in kinds
+        ]
+        for index, anchor in enumerate(unmoved.get(trigger.kind, ())):
+            candidates = [companion for companion in possible if companion is not None and unmoved[companion.kind]]
+            matches = not trigger.variants or anchor.variant in trigger.variants
+            if matches and candidates and rng.random() < trigger.share:
+                companion = rng.choice(candidates)
+                at_s = anchor.end_s if trigger.at_end else anchor.begin_s
+                others = unmoved[companion.kind]
+                moved_slot, unmoved[trigger.kind][index] = _move(
+                    rng, companion, others.pop(_nearest_index(others, at_s)), anchor, at_s, window
                 )
-                moved[companion.kind].append(pulled)
-    return {name: free[name] + moved[name] for name in tracks}
+                moved[companion.kind].append(moved_slot)
+    return {name: unmoved[name] + moved[name] for name in tracks}
 
 
-def _within(companion: Companion, kinds: Mapping[str, FaultKind]) -> Companion | None:
-    """With those of its variants that there are; None if there is none of them."""
+def _with_available_variants(companion: Companion, kinds: Mapping[str, FaultKind]) -> Companion | None:
+    """Restrict a companion to the variants that its kind has, or return None if it has none of them."""
     variants = tuple(name for name in companion.variants if name in kinds[companion.kind].variants)
     return replace(companion, variants=variants) if variants or not companion.variants else None
 
 
-def _nearest(slots: Sequence[Slot], at_s: float) -> int:
-    """The index of the slot that begins nearest. `slots` are sorted and not empty."""
+def _nearest_index(slots: Sequence[Slot], at_s: float) -> int:
+    """Return the index of the slot that starts closest to `at_s`. `slots` must be sorted and not empty."""
     right = bisect_left([slot.begin_s for slot in slots], at_s)
     around = [index for index in (right - 1, right) if 0 <= index < len(slots)]
     return min(around, key=lambda index: abs(slots[index].begin_s - at_s))
 
 
-def _pull(rng: Random, companion: Companion, slot: Slot, host: Slot, at_s: float, open_s: Window) -> tuple[Slot, Slot]:
-    """The slot as a companion at this moment of the host, and the host, which may have to last longer."""
-    begin_s = open_s.clamp(at_s + rng.uniform(*companion.lag_s))
+def _move(
+    rng: Random, companion: Companion, slot: Slot, anchor: Slot, at_s: float, window: Window
+) -> tuple[Slot, Slot]:
+    """Move `slot` to the trigger at `at_s`. Return it and the triggering fault, which may have been extended."""
+    begin_s = window.clamp(at_s + rng.uniform(*companion.lag_s))
     lasts_s = rng.uniform(*companion.lasts_s) if companion.lasts_s else slot.end_s - slot.begin_s
-    end_s = open_s.clamp(begin_s + lasts_s)
+    end_s = window.clamp(begin_s + lasts_s)
     if companion.outlasts_s:
-        end_s = max(begin_s, open_s.clamp(host.end_s + rng.uniform(*companion.outlasts_s)))
-    until_s = end_s + rng.uniform(*companion.outlasted_s) if companion.outlasted_s else host.end_s
+        end_s = max(begin_s, window.clamp(anchor.end_s + rng.uniform(*companion.outlasts_s)))
+    until_s = end_s + rng.uniform(*companion.outlasted_s) if companion.outlasted_s else anchor.end_s
     variant = rng.choice(companion.variants) if companion.variants else slot.variant
-    pulled = replace(slot, begin_s=begin_s, end_s=end_s, variant=variant)
-    return pulled, replace(host, end_s=open_s.clamp(max(host.end_s, until_s)))
+    moved_slot = replace(slot, begin_s=begin_s, end_s=end_s, variant=variant)
+    return moved_slot, replace(anchor, end_s=window.clamp(max(anchor.end_s, until_s)))

@@ -1,4 +1,4 @@
-"""Commands for the nemesis. They come through a queue, which a schedule, a script or a person fills."""
+"""The commands that a schedule, a script or a user sends to the nemesis."""
 
 from __future__ import annotations
 
@@ -15,86 +15,86 @@ from raftstorm.harness.node.capabilities import Capabilities
 
 @dataclass(frozen=True)
 class Begin:
-    """Begins a fault. `fault` is its id, which the sender chooses and later uses to end it. `variant` None: any.
+    """Starts a fault. The sender chooses the id `fault`, and a `variant` of None means any.
 
-    A fault without a target or an effect is drawn again, under the ids `f3.2`, `f3.3`, ...: with any variant of its
-    kind, or with the same one if `insist` is set (people want what they asked for)."""
+    A fault without a target or an effect is retried under the ids `f3.2`, `f3.3` and so on. Retries may use another
+    variant of the same kind, unless `insist` is set.
+    """
 
     fault: str
     kind: str
     variant: str | None = None
     insist: bool = False
     once: bool = False
-    """Try only once, and report it if there is no target or no effect."""
+    """Do not retry if there is no target or no effect."""
     exact: Mapping[str, Any] | None = None
-    """Instead of a variant: details of what exactly to hit (FaultKind.exact)."""
+    """The details for `FaultKind.exact`, used instead of a variant."""
 
 
 @dataclass(frozen=True)
 class End:
-    """Ends a fault, or the attempts to begin it. Ending it twice is not an error."""
+    """Ends a fault, or the attempts to start it. Idempotent."""
 
     fault: str
 
 
 @dataclass(frozen=True)
 class HealAll:
-    """Ends all faults, as far as possible. `Nemesis.heal_all` does the same, and reports the result."""
+    """Ends all faults, like `Nemesis.heal_all` but without raising on failure."""
 
 
-MOST_LOAD: Final = 1e6
-"""Operations a second."""
+MAX_LOAD: Final = 1e6
+"""In operations per second."""
 
 
 @dataclass(frozen=True)
 class Load:
-    """From now on clients do this many operations a second, all together. 0: none. None: as many as they can."""
+    """Sets the total request rate of all clients. 0 pauses them, and None removes the limit."""
 
     per_second: float | None
 
 
 @dataclass(frozen=True)
 class Note:
-    """A remark about this moment."""
+    """Adds an annotation to the history."""
 
     text: str
 
 
 @dataclass(frozen=True)
 class Stop:
-    """The nemesis takes no more commands. Faults in force stay in force, so heal first."""
+    """Stops the nemesis. Active faults stay active, so heal them first."""
 
 
 Command = Begin | End | HealAll | Load | Note | Stop
 
 
 def load_kinds(names: Sequence[str]) -> dict[str, FaultKind]:
-    """Kinds of fault by their names. Raises BadInput, with the nearest name, for an unknown one."""
+    """Load kinds of fault by name. Raises BadInput for an unknown name."""
     return {name: plugins.load("fault", name) for name in names}
 
 
 def kinds_for(capabilities: Capabilities) -> dict[str, FaultKind]:
-    """All kinds of fault that are possible with these capabilities."""
+    """Return the installed kinds of fault that these capabilities support."""
     installed = load_kinds(plugins.names("fault"))
     return {name: kind for name, kind in installed.items() if getattr(capabilities, kind.needs, None) is not None}
 
 
 def check_kinds(kinds: Mapping[str, FaultKind], capabilities: Capabilities) -> None:
-    """Raises BadInput for a kind that this cluster cannot do."""
+    """Raise BadInput if the cluster does not support one of these kinds."""
     for kind in kinds.values():
         if getattr(capabilities, kind.needs, None) is None:
             raise BadInput(f"This cluster cannot do {kind.name} faults: it offers no control over its {kind.needs}.")
 
 
 def check_command(command: Command, kinds: Mapping[str, FaultKind], nodes: Sequence[str] = ()) -> None:
-    """Raises BadInput, with the nearest name, for an unknown kind or variant, and for exact details that make no sense.
-    `nodes`: all nodes."""
+    """Raise BadInput for an unknown kind or variant, or for invalid details."""
     if not isinstance(command, Begin):
         return
     if command.kind not in kinds:
         raise plugins.unknown("fault", command.kind, list(kinds))
     if command.exact is not None:
-        with suppress(NoTarget):  # there has to be a leader first
+        with suppress(NoTarget):  # roles cannot be resolved until there is a leader
             kinds[command.kind].exact(command.exact, ClusterView(tuple(nodes)))
         return
     variants = kinds[command.kind].variants

@@ -1,7 +1,7 @@
-"""What the nemesis writes into the history: an invoke before anything is touched, and a completion with the evidence.
+"""Records the nemesis's actions in the history: an invocation beforehand, then a completion with the evidence.
 
-`ok`: it took effect, proven. `fail`: it did not (no target, or no effect), and everything has been undone. `info`: the
-harness lost control of a node on the way, so nobody knows; the fault counts as in force until it is lifted.
+`ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
+undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ class EventSink(Protocol):
     ) -> object: ...
 
 
-class Entry:
-    """The two events of one action of the nemesis."""
+class LoggedAction:
+    """Records the invocation when it is created, and the completion through `ok`, `fail` or `info`."""
 
     def __init__(self, sink: EventSink, f: str, value: dict[str, Any], *, fault: str | None = None) -> None:
         self._sink, self._f, self._value, self._fault = sink, f, value, fault

@@ -21,24 +21,24 @@ from raftstorm.harness.world import Future, World
 
 
 class NoTarget(Exception):
-    """There is nothing to hit at the moment; `str(error)` says what is missing. The fault is drawn again."""
+    """The fault has no target at the moment, for the reason in the message. The nemesis retries it."""
 
 
 @dataclass(frozen=True)
 class ClusterView:
-    """What is known of the cluster when a fault is planned."""
+    """The state of the cluster when a fault is planned."""
 
     nodes: tuple[str, ...]
     leader: str | None = None
-    """The node that leads in the highest term, when last seen; None if unknown, or if it is busy."""
+    """The last observed leader of the highest term, or None if it is unknown or busy."""
     busy: frozenset[str] = frozenset()
-    """Nodes that are held by an exclusive fault (killed or paused): their process cannot be hit again."""
+    """The nodes that an exclusive fault, such as a kill or a pause, is holding."""
     leavers_end: bool = False
-    """Whether the server of a node ends when the node leaves the cluster: then no other fault can hit it."""
+    """True if a server exits when its node is removed from the cluster."""
     spared: bool = False
-    """A quorum was lost and has not recovered yet, so no more nodes may be taken (quorum_recovery.py)."""
+    """True while the cluster recovers from a lost quorum, when random faults take no more nodes down."""
     deposed: str | None = None
-    """The node that led before the last known leader, if there was one."""
+    """The predecessor of the last known leader."""
 
     @property
     def free(self) -> tuple[str, ...]:
@@ -46,57 +46,57 @@ class ClusterView:
 
 
 class Variant(NamedTuple):
-    """One form of a kind of fault."""
+    """The scheduling properties of one form of a fault."""
 
     weight: int
-    """How many cards of a deck show it (harness.nemesis.weighted_shuffle)."""
+    """Its relative frequency."""
     brief: bool = False
-    """It takes away the quorum, so a schedule keeps it short: a cluster that stands still shows nothing new."""
+    """It costs the cluster its quorum, so schedules keep it short: a stalled cluster reveals nothing new."""
     long: bool = False
-    """It needs time, so a schedule never keeps it short."""
+    """It needs time to have an effect, so schedules never keep it short."""
     simulated: bool = True
-    """Whether simulated runs draw it too."""
+    """False excludes it from the random schedules of simulated runs."""
 
 
-SINGLE: Final = ("one", "leader", "deposed", "node", "link")
-"""A variant's name ends with its target, and with one of these it hits one node or link."""
+SINGLE_TARGETS: Final = ("one", "leader", "deposed", "node", "link")
+"""The suffixes of variants that target one node or link."""
 
 
-def hits_one(variant: str) -> bool:
-    return variant.rpartition("-")[2] in SINGLE
+def has_single_target(variant: str) -> bool:
+    return variant.rpartition("-")[2] in SINGLE_TARGETS
 
 
 Capability = TypeVar("Capability")
 
 
 def require(capability: Capability | None) -> Capability:
-    """A field of `Capabilities` that a kind `needs`."""
+    """Narrow an optional field of `Capabilities` that the kind declares in `needs`."""
     assert capability is not None, "kinds are checked against the capabilities before a run"
     return capability
 
 
 class Injection(Protocol):
-    """One fault, planned: what it hits, and how."""
+    """One planned fault."""
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The nodes that are hit."""
+        """The affected nodes."""
 
     def describe(self) -> Mapping[str, Any]:
-        """JSON values for the event, in addition to the targets: the groups of a partition, the seconds of a jump."""
+        """Return JSON values for the begin event, such as the groups of a partition."""
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        """Raises ControlError."""
+        """Inject the fault. Raises ControlError."""
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
-        """Lifts what `begin` and `sustain` did, and nothing else. Raises ControlError."""
+        """Undo what `begin` and `sustain` did, and nothing else. Raises ControlError."""
 
 
 class SustainedInjection(Injection, Protocol):
-    """An injection that must be kept going while it is in force."""
+    """An injection that does work for as long as it is active."""
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
-        """Runs in the background until shortly after `stop` is done. Raises ControlError."""
+        """Run in the background until shortly after `stop` is done. Raises ControlError."""
 
 
 class HoldingInjection(Injection, Protocol):
@@ -104,7 +104,7 @@ class HoldingInjection(Injection, Protocol):
 
     @property
     def held(self) -> tuple[str, ...]:
-        """Nodes that no exclusive fault may hit while it is in force."""
+        """The nodes that no exclusive fault may target while this one is active."""
 
 
 class FaultKind(Protocol):
@@ -113,23 +113,23 @@ class FaultKind(Protocol):
 
     @property
     def needs(self) -> str:
-        """The field of `Capabilities` that it works through."""
+        """The field of `Capabilities` that it requires."""
 
     @property
     def exclusive(self) -> bool:
-        """Whether its targets are busy while it is in force."""
+        """True if its targets are busy while it is active."""
 
     @property
     def variants(self) -> Mapping[str, Variant]: ...
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
-        """Raises NoTarget."""
+        """Choose random targets and parameters. Raises NoTarget."""
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Injection:
-        """The injection with exactly these details, which depend on the kind: TOML values, as people write them
-        (harness.nemesis.details reads the usual ones). Raises BadInput, with a sentence without its full stop that says
-        which detail is wrong, and NoTarget while a node that it needs is busy."""
+        """Build an injection from the TOML values in a schedule, which details.py helps to parse.
+
+        Raises BadInput for an invalid detail, and NoTarget while a required node is busy.
+        """
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        """The details with which `exact` makes the same injection again, from the value of its begin event. That has
-        `targets` and what `describe` returned."""
+        """Return the details from which `exact` rebuilds an injection, given the value of its begin event."""

@@ -1,12 +1,12 @@
-"""The life of one fault, from the command that asked for it until it is lifted.
+"""Runs one fault, from its `Begin` command until it is healed.
 
-    planned -> begun, proven -> in force (sustained) -> ended, proven
+    planned -> injected and verified -> active (sustained) -> healed and verified
        |           |
-       |           +- no effect: undone, drawn again
-       +- no target: drawn again
+       |           +- no effect: undone and retried
+       +- no target: retried
 
-Each fault has a task of its own, so that a slow one delays no other. A fault that could not be lifted keeps its
-injection (`stuck` says why), and healing tries again.
+Each fault runs in its own task, so that a slow one delays no other. A fault that could not be healed keeps its
+injection, and is retried when the nemesis heals everything.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Any, Final
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.details import EXACT
-from raftstorm.harness.nemesis.event_log import Entry, EventSink
+from raftstorm.harness.nemesis.event_log import EventSink, LoggedAction
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, Injection, NoTarget
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
@@ -29,164 +29,165 @@ from raftstorm.harness.world import Cancelled, Task, World
 from raftstorm.harness.world.gather import given_up
 from raftstorm.harness.world.sync import Event
 
-DRAWS: Final = 5
-"""How often a fault is drawn without taking effect before it is given up."""
-LOOKS: Final = 20
-"""How often it looks for a target, in all draws together. Usually the fault's own end comes first. Neither limit counts
-for a kind that has not taken effect yet: without it, a run that asked for it proves nothing."""
-LATE_S: Final = 2.0
-"""How long a fault lasts that found its target only after its time was over, unless the run ends before."""
-LOOKS_FOR_ONE: Final = 4
-"""After this many looks without a target, another variant is drawn."""
-AGAIN_S: Final = 0.5
-"""Between two looks: about the duration of an election."""
-LIFTS: Final = 8
-LIFT_AGAIN_S: Final = 0.25
-"""The first wait between two attempts to lift; each wait is twice as long as the one before, up to a second. Altogether
-that is long enough for a server that was killed by another fault to come back and report its clock."""
-LIFT_AGAIN_MOST_S: Final = 1.0
-SPARED: Final = "a quorum was lost, and has not recovered yet"
+MAX_ATTEMPTS: Final = 5
+"""A fault is abandoned after this many attempts without an effect."""
+MAX_TARGET_POLLS: Final = 20
+"""How often a fault polls for a target.
+
+It polls past this limit, and past its scheduled end, while its kind has never taken effect: the run would otherwise be
+inconclusive.
+"""
+LATE_FAULT_DURATION_S: Final = 2.0
+"""The duration of a fault that found its target only after its scheduled end."""
+POLLS_PER_VARIANT: Final = 4
+"""After this many polls without a target, another variant is tried."""
+POLL_INTERVAL_S: Final = 0.5
+"""About the duration of an election."""
+MAX_HEAL_ATTEMPTS: Final = 8
+HEAL_BACKOFF_S: Final = 0.25
+"""Doubles after each attempt. In total, it lets a server that another fault killed restart and report its clock."""
+MAX_HEAL_BACKOFF_S: Final = 1.0
+QUORUM_RECOVERING: Final = "a quorum was lost, and has not recovered yet"
 
 
 @dataclass(frozen=True)
 class FaultContext:
-    """What the faults of a run share."""
+    """The state that all faults of a run share."""
 
     world: World
     capabilities: Capabilities
     sink: EventSink
-    look: Callable[[], ClusterView]
+    get_view: Callable[[], ClusterView]
     effective: set[str] = field(default_factory=set)
-    """Kinds that have taken effect."""
+    """The kinds of fault that have taken effect."""
 
 
 def held_by(injection: Injection | None) -> tuple[str, ...]:
-    """The nodes that an injection holds although its kind is not exclusive (`HoldingInjection`)."""
+    """Return the nodes that a `HoldingInjection` holds."""
     held: tuple[str, ...] = getattr(injection, "held", ())
     return held
 
 
 class FaultLifecycle:
-    """`command` has been checked against the kinds."""
+    """Executes a validated `Begin` command."""
 
     def __init__(self, context: FaultContext, kind: FaultKind, command: Begin) -> None:
         self._context = context
         self._kind = kind
         self._command = command
-        self._end_asked = context.world.future()
+        self._end_requested = context.world.future()
         self._injection: Injection | None = None
         self._variant = ""
-        self._draws = 0
+        self._attempts = 0
         self._missed = False
         self._given_up = Event(context.world)
         self.fault = command.fault
-        """The id of the current draw, or of the last one."""
-        self.stuck: str | None = None
-        """Why it could not be lifted."""
+        """The id of the latest attempt."""
+        self.heal_error: str | None = None
+        """The reason why the fault could not be healed."""
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The nodes that it currently hits."""
         return () if self._injection is None else self._injection.targets
 
     @property
     def held(self) -> tuple[str, ...]:
-        """The nodes that no other exclusive fault may hit."""
+        """The nodes that no other exclusive fault may target."""
         return self.targets if self._kind.exclusive else held_by(self._injection)
 
     @property
-    def words(self) -> str:
+    def label(self) -> str:
         return f"{self._kind.name} {self._variant} {self.fault}"
 
-    def ask_end(self) -> None:
-        """It will end as soon as it can. Asking twice is not an error."""
-        if not self._end_asked.done():
-            self._end_asked.set_result(None)
+    def request_end(self) -> None:
+        """End the fault as soon as possible. Idempotent."""
+        if not self._end_requested.done():
+            self._end_requested.set_result(None)
 
     def give_up(self) -> None:
-        """It ends as soon as it can, and stops looking for a target."""
+        """End the fault as soon as possible, and stop polling for a target."""
         self._given_up.set()
-        self.ask_end()
+        self.request_end()
 
-    async def live(self) -> None:
-        """The whole life of the fault. Control trouble is recorded, not raised."""
-        await self._draw()
+    async def run(self) -> None:
+        """Inject, sustain and heal the fault. A ControlError is recorded instead of raised."""
+        await self._inject_with_retries()
         if self._injection is None:
             return
-        if self._end_asked.done():
-            await self._last_a_while()
-        sustaining = self._sustain(self._injection)
+        if self._end_requested.done():
+            await self._stay_active()
+        sustaining = self._start_sustaining(self._injection)
         try:
-            await self._end_asked
+            await self._end_requested
         except Cancelled:
             await given_up([sustaining] if sustaining is not None else [])
             raise
         if sustaining is not None:
             await sustaining
-        await self.lift()
+        await self.heal()
 
-    async def _last_a_while(self) -> None:
-        """For `LATE_S`, or until it is given up."""
+    async def _stay_active(self) -> None:
         with suppress(TimeoutError):
-            async with self._context.world.timeout(LATE_S):
+            async with self._context.world.timeout(LATE_FAULT_DURATION_S):
                 await self._given_up.wait()
 
-    async def _draw(self) -> None:
-        """Draws until one takes effect, or until time or attempts run out."""
+    async def _inject_with_retries(self) -> None:
+        """Retry until the fault takes effect, or time or attempts run out."""
         rng = self._context.world.random(f"nemesis-{self._command.fault}")
-        deck = WeightedShuffle(self._kind.variants, rng)
-        self._variant = EXACT if self._command.exact is not None else self._command.variant or deck.deal()
-        for look in count(1):
-            if await self._take_hold(rng) or self._command.once or self._draws == DRAWS:
+        variants = WeightedShuffle(self._kind.variants, rng)
+        self._variant = EXACT if self._command.exact is not None else self._command.variant or variants.next()
+        for poll in count(1):
+            if await self._try_to_inject(rng) or self._command.once or self._attempts == MAX_ATTEMPTS:
                 return
-            await self._context.world.sleep(AGAIN_S)
-            if self._given_up.is_set() or ((self._end_asked.done() or look == LOOKS) and not self._is_due()):
+            await self._context.world.sleep(POLL_INTERVAL_S)
+            if self._given_up.is_set() or (
+                (self._end_requested.done() or poll == MAX_TARGET_POLLS) and not self._kind_is_untested()
+            ):
                 return
-            if look % LOOKS_FOR_ONE == 0 and not self._command.insist and self._command.exact is None:
-                self._variant = deck.deal()
+            if poll % POLLS_PER_VARIANT == 0 and not self._command.insist and self._command.exact is None:
+                self._variant = variants.next()
 
-    def _is_due(self) -> bool:
-        """Whether the run still needs a fault of this kind, and the time was left to chance."""
-        drawn = not self._command.insist and self._command.exact is None
-        return drawn and self._kind.name not in self._context.effective
+    def _kind_is_untested(self) -> bool:
+        """Return True if this is a random fault of a kind that has not taken effect yet."""
+        is_random = not self._command.insist and self._command.exact is None
+        return is_random and self._kind.name not in self._context.effective
 
-    async def _take_hold(self, rng: Random) -> bool:
-        """Whether the fault is in force now, or may be."""
+    async def _try_to_inject(self, rng: Random) -> bool:
+        """Return True if the fault is now active, or might be."""
         try:
-            injection = self._plan(self._context.look(), rng)
+            injection = self._plan(self._context.get_view(), rng)
         except NoTarget as error:
-            self._miss(str(error))
+            self._record_no_target(str(error))
             return False
-        # Nothing is awaited between the look and this line, so no two faults can plan for the same node.
+        # Nothing is awaited between taking the view and this line, so two faults cannot claim the same node.
         self._injection = injection
         self._missed = False
         return await self._begin(injection, self._next_entry(injection))
 
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
-        """Raises NoTarget."""
         if self._command.exact is not None:
             return self._kind.exact(self._command.exact, view)
         spared = view.spared and not self._command.insist
         if spared and self._kind.exclusive:
-            raise NoTarget(SPARED)
+            raise NoTarget(QUORUM_RECOVERING)
         injection = self._kind.plan(self._variant, view, rng)
         if spared and held_by(injection):
-            raise NoTarget(SPARED)
+            raise NoTarget(QUORUM_RECOVERING)
         return injection
 
-    def _miss(self, why: str) -> None:
-        """Recorded once for all consecutive looks without a target."""
+    def _record_no_target(self, reason: str) -> None:
+        """Record one failure for a series of polls without a target."""
         if not self._missed:
             self._missed = True
-            self._next_entry(None).fail(f"no-target: {why}")
+            self._next_entry(None).fail(f"no-target: {reason}")
 
-    def _next_entry(self, injection: Injection | None) -> Entry:
-        """For the next draw, which gets its own id."""
-        self._draws += 1
-        self.fault = self._command.fault if self._draws == 1 else f"{self._command.fault}.{self._draws}"
+    def _next_entry(self, injection: Injection | None) -> LoggedAction:
+        """Start a new attempt under its own id."""
+        self._attempts += 1
+        self.fault = self._command.fault if self._attempts == 1 else f"{self._command.fault}.{self._attempts}"
         return self._entry("begin", injection)
 
-    async def _begin(self, injection: Injection, entry: Entry) -> bool:
+    async def _begin(self, injection: Injection, entry: LoggedAction) -> bool:
         try:
             evidence = await injection.begin(self.fault, self._context.capabilities)
         except ControlError as error:
@@ -205,42 +206,44 @@ class FaultLifecycle:
         if evidence.effective:
             self._injection = None
         else:
-            self.stuck = evidence.reason
+            self.heal_error = evidence.reason
         return evidence
 
-    def _sustain(self, injection: Injection) -> Task[None] | None:
+    def _start_sustaining(self, injection: Injection) -> Task[None] | None:
         sustain = getattr(injection, "sustain", None)
         if sustain is None:
             return None
-        return self._context.world.spawn(self._sustained(sustain), name=f"sustain-{self.fault}")
+        return self._context.world.spawn(self._run_sustain(sustain), name=f"sustain-{self.fault}")
 
-    async def _sustained(self, sustain: Callable[..., Any]) -> None:
+    async def _run_sustain(self, sustain: Callable[..., Any]) -> None:
         try:
-            await sustain(self.fault, self._context.capabilities, self._context.world, self._end_asked)
+            await sustain(self.fault, self._context.capabilities, self._context.world, self._end_requested)
         except ControlError as error:
-            Entry(self._context.sink, self._kind.name, {"action": "sustain"}, fault=self.fault).info(
+            LoggedAction(self._context.sink, self._kind.name, {"action": "sustain"}, fault=self.fault).info(
                 f"control: {error}"
             )
 
-    async def lift(self) -> None:
-        """Lifts what is in force, and records it. Afterwards nothing is in force, or `stuck` says why."""
+    async def heal(self) -> None:
+        """Heal the fault and record the outcome. A failure sets `heal_error`."""
         if self._injection is None:
             return
         entry = self._entry("end", self._injection)
         evidence = await self._end_repeatedly(self._injection)
         if evidence.effective:
-            self._injection, self.stuck = None, None
+            self._injection, self.heal_error = None, None
             entry.ok(evidence.details)
             return
-        self.stuck = evidence.reason or "it is still in force"
-        (entry.info if evidence.details.get("control") else entry.fail)(f"not-lifted: {self.stuck}", evidence.details)
+        self.heal_error = evidence.reason or "it is still in force"
+        (entry.info if evidence.details.get("control") else entry.fail)(
+            f"not-lifted: {self.heal_error}", evidence.details
+        )
 
     async def _end_repeatedly(self, injection: Injection) -> Evidence:
         evidence = await self._end_once(injection)
-        for number in range(LIFTS - 1):
+        for attempt in range(MAX_HEAL_ATTEMPTS - 1):
             if evidence.effective:
                 break
-            await self._context.world.sleep(min(LIFT_AGAIN_S * 2**number, LIFT_AGAIN_MOST_S))
+            await self._context.world.sleep(min(HEAL_BACKOFF_S * 2**attempt, MAX_HEAL_BACKOFF_S))
             evidence = await self._end_once(injection)
         return evidence
 
@@ -250,8 +253,8 @@ class FaultLifecycle:
         except ControlError as error:
             return Evidence(effective=False, details={"control": str(error)}, reason=str(error))
 
-    def _entry(self, action: str, injection: Injection | None) -> Entry:
+    def _entry(self, action: str, injection: Injection | None) -> LoggedAction:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._variant}
         described: Mapping[str, Any] = injection.describe() if injection is not None and action == "begin" else {}
         value |= {"targets": list(injection.targets) if injection is not None else [], **described}
-        return Entry(self._context.sink, self._kind.name, value, fault=self.fault)
+        return LoggedAction(self._context.sink, self._kind.name, value, fault=self.fault)

@@ -1,9 +1,8 @@
-"""Limits: nodes that have too little processor time, and nodes whose memory is used up.
+"""CPU and memory faults.
 
-A starved node is neither up nor down: it answers late, now and then, and does not know why. A node whose memory is used
-up is killed by the kernel, and cannot come back before the fault ends.
-
-Both are exclusive: a node that hardly runs cannot prove other faults in time.
+A node that is starved of CPU time responds late and intermittently. A server without memory is killed by the kernel,
+and cannot restart until the fault ends. Both kinds are exclusive, because other faults could not be verified in time on
+a node that barely runs.
 """
 
 from __future__ import annotations
@@ -11,23 +10,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from math import exp, log
 from random import Random
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names, fraction, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
-from raftstorm.harness.nemesis.targets import aimed, choose
+from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
-SHARE: Final = (0.02, 0.15)
-"""The range of the share of one processor."""
-LEAST_SHARE: Final = 0.01
+CPU_SHARE_RANGE: Final = (0.02, 0.15)
+"""Fractions of one CPU."""
+MIN_CPU_SHARE: Final = 0.01
 
 
 @dataclass(frozen=True)
-class Starving:
+class CpuLimit:
     targets: tuple[str, ...]
     share: float
 
@@ -42,7 +40,7 @@ class Starving:
 
 
 @dataclass(frozen=True)
-class Exhausting:
+class MemoryLimit:
     targets: tuple[str, ...]
 
     def describe(self) -> Mapping[str, Any]:
@@ -63,20 +61,19 @@ class CpuFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        return aimed()
+        return target_variants()
 
-    def plan(self, variant: str, view: ClusterView, rng: Random) -> Starving:
-        """Shares are spread evenly on a logarithmic scale."""
-        share = round(exp(rng.uniform(log(SHARE[0]), log(SHARE[1]))), 3)
-        return Starving(choose(variant, view, rng), share)
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> CpuLimit:
+        share = round(log_uniform(rng, *CPU_SHARE_RANGE), 3)
+        return CpuLimit(choose_nodes(variant, view, rng), share)
 
-    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Starving:
-        """`nodes`: the starved nodes; `share`: how much of one processor each of them gets."""
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> CpuLimit:
+        """Accept `nodes` and `share`, the fraction of one CPU that each of them gets."""
         check_names(details, ["nodes", "share"], "a cpu fault")
         nodes = node_set(details, "nodes", view)
-        if (share := fraction(details, "share")) < LEAST_SHARE:
-            raise BadInput(f"'share' takes {LEAST_SHARE:g} to 1 of a processor, not {share:g}")
-        return Starving(require_free(nodes, view), share)
+        if (share := fraction(details, "share")) < MIN_CPU_SHARE:
+            raise BadInput(f"'share' takes {MIN_CPU_SHARE:g} to 1 of a processor, not {share:g}")
+        return CpuLimit(require_free(nodes, view), share)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"]), "share": value["share"]}
@@ -90,15 +87,14 @@ class MemoryFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        return aimed(stops=True)
+        return target_variants(stops=True)
 
-    def plan(self, variant: str, view: ClusterView, rng: Random) -> Exhausting:
-        return Exhausting(choose(variant, view, rng))
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> MemoryLimit:
+        return MemoryLimit(choose_nodes(variant, view, rng))
 
-    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Exhausting:
-        """`nodes`: the nodes whose memory is used up."""
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> MemoryLimit:
         check_names(details, ["nodes"], "a memory fault")
-        return Exhausting(require_free(node_set(details, "nodes", view), view))
+        return MemoryLimit(require_free(node_set(details, "nodes", view), view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"nodes": list(value["targets"])}

@@ -1,4 +1,4 @@
-"""Grudges: which links a partition cuts. Pure functions from groups of nodes to sets of links."""
+"""Computes the sets of links that partitions cut, which Jepsen calls grudges."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ Links = frozenset[Link]
 
 
 def one_way(sources: Iterable[str], targets: Iterable[str]) -> Links:
-    """All links from `sources` to `targets`."""
     listed = list(targets)
     return frozenset(Link(source, target) for source in sources for target in listed if source != target)
 
@@ -23,23 +22,24 @@ def both_ways(left: Iterable[str], right: Iterable[str]) -> Links:
 
 
 def components(*groups: Sequence[str]) -> Links:
-    """No group reaches another."""
+    """Return the links between different groups."""
     return frozenset().union(*(both_ways(left, right) for left, right in combinations(groups, 2)))
 
 
 def bridge(left: Sequence[str], middle: str, right: Sequence[str]) -> Links:
-    """Two sides, connected only by `middle`, which reaches both. The name is the field's."""
+    """Separate two sides, both of which stay connected to `middle`."""
     assert middle not in left
     assert middle not in right
     return components(left, right)
 
 
-def majorities_ring(circle: Sequence[str]) -> Links:
-    """Each node reaches its neighbours in the circle, as many on each side as it needs to see a majority (including
-    itself). So every node sees a majority and, in a circle of five, no two see the same one. Empty below four nodes,
-    where all nodes are neighbours."""
-    count = len(circle)
+def majorities_ring(ring: Sequence[str]) -> Links:
+    """Leave each node connected to just enough neighbours on both sides to form a majority.
+
+    In a ring of five, no two nodes see the same majority. With fewer than four nodes, nothing is cut.
+    """
+    count = len(ring)
     reach = -(-(majority(count) - 1) // 2)
     gaps = ((left, right, right - left) for left, right in combinations(range(count), 2))
     far = [(left, right) for left, right, gap in gaps if min(gap, count - gap) > reach]
-    return frozenset().union(*(both_ways([circle[left]], [circle[right]]) for left, right in far))
+    return frozenset().union(*(both_ways([ring[left]], [ring[right]]) for left, right in far))

@@ -1,9 +1,8 @@
-"""Floods and calms: what clients do while nodes are cut off.
+"""Varies the client load around partitions.
 
-Under a steady load a node that was cut off is far behind when it returns, and whoever has missed a message has missed
-entries too: nobody votes for it. So many situations need a moment in which hardly anything is written. It begins just
-before a partition, so that all logs are equal. Where the leader is cut off it begins just after it, with many requests
-at once: then the old leader's log ends with entries that no other has, and the others do not get far ahead.
+Under steady load, an isolated node falls so far behind that it can never win an election, which hides many bugs. So the
+load drops to zero just before a partition, keeping all logs equal. If the leader is isolated, a burst of requests comes
+first: its log then ends with entries that no other node has, while the others do not get far ahead.
 """
 
 from __future__ import annotations
@@ -14,37 +13,38 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.nemesis.time_slots import Slot, Window
 
-SHARE: Final = 0.6
-"""Of the partitions that begin outside of a calm."""
-FLOOD: Final = 10.0
-FLOOD_S: Final = (0.05, 0.15)
-CALM: Final = (0.0, 0.1)
-"""Both in terms of the usual load."""
-BEFORE_S: Final = 0.1
-AFTER_S: Final = (0.3, 1.0)
-"""How much longer than the partition a calm lasts,"""
-MOST_S: Final = 2.5
-"""and how long at most."""
-APART_S: Final = 1.0
-"""From the end of a calm to the next flood, at least."""
+LULL_PROBABILITY: Final = 0.6
+"""Applies to each partition that starts under the normal load."""
+BURST_FACTOR: Final = 10.0
+BURST_S: Final = (0.05, 0.15)
+LULL_FACTORS: Final = (0.0, 0.1)
+"""Multiples of the normal load, like `BURST_FACTOR`."""
+LULL_LEAD_S: Final = 0.1
+LULL_LAG_S: Final = (0.3, 1.0)
+"""How long a lull continues after the partition heals."""
+MAX_LULL_S: Final = 2.5
+MIN_GAP_S: Final = 1.0
+"""The minimum time between the end of a lull and the next shaped partition."""
 
 
-class Load(NamedTuple):
+class LoadChange(NamedTuple):
     at_s: float
     per_second: float
 
 
-def calms(rng: Random, partitions: Iterable[Slot], usual: float, open_s: Window) -> Iterator[Load]:
-    """`usual`: operations a second, and what there is again after each calm."""
-    next_s = open_s.begin_s
-    for cut in sorted(partitions, key=lambda cut: cut.begin_s):
-        if cut.begin_s < next_s or rng.random() >= SHARE:
+def load_changes(rng: Random, partitions: Iterable[Slot], normal_rate: float, window: Window) -> Iterator[LoadChange]:
+    """Yield the changes of the request rate, which returns to `normal_rate` after each lull."""
+    next_s = window.begin_s
+    for partition in sorted(partitions, key=lambda partition: partition.begin_s):
+        if partition.begin_s < next_s or rng.random() >= LULL_PROBABILITY:
             continue
-        ends_s = open_s.clamp(min(cut.end_s + rng.uniform(*AFTER_S), cut.begin_s + MOST_S))
-        if cut.variant == "isolate-leader":
-            yield Load(cut.begin_s, FLOOD * usual)
-            yield Load(min(cut.begin_s + rng.uniform(*FLOOD_S), ends_s), rng.choice(CALM) * usual)
+        ends_s = window.clamp(min(partition.end_s + rng.uniform(*LULL_LAG_S), partition.begin_s + MAX_LULL_S))
+        if partition.variant == "isolate-leader":
+            yield LoadChange(partition.begin_s, BURST_FACTOR * normal_rate)
+            yield LoadChange(
+                min(partition.begin_s + rng.uniform(*BURST_S), ends_s), rng.choice(LULL_FACTORS) * normal_rate
+            )
         else:
-            yield Load(open_s.clamp(cut.begin_s - BEFORE_S), 0.0)
-        yield Load(ends_s, usual)
-        next_s = ends_s + APART_S
+            yield LoadChange(window.clamp(partition.begin_s - LULL_LEAD_S), 0.0)
+        yield LoadChange(ends_s, normal_rate)
+        next_s = ends_s + MIN_GAP_S

@@ -1,8 +1,7 @@
-"""Membership: nodes that leave the cluster and come back, and leaders that transfer their leadership.
+"""Membership faults: removing nodes and adding them back, and transferring leadership.
 
-A node that has left keeps running, hears nothing, and must not disturb the others; when it comes back it has to catch
-up. (Some systems end its server, and then no other fault can hit the node.) The change goes through the system's own
-interface, during all other faults.
+A removed node keeps running and must not disrupt the cluster. In some systems its server exits instead, and then no
+other fault can target it. Changes go through the system's own API, concurrently with other faults.
 """
 
 from __future__ import annotations
@@ -16,16 +15,16 @@ from typing import Any, Final
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
-from raftstorm.harness.nemesis.targets import ALL, WEIGHTS, aimed, choose, known_leader
+from raftstorm.harness.nemesis.targets import ALL, WEIGHTS, choose_nodes, known_leader, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 HAND_OVER: Final = "hand-over"
-IN_VAIN: Final = 0.8
-"""Share of hand-overs that go to a node that is down or stands still, if there is one: its leader has to give up."""
+UNAVAILABLE_SUCCESSOR_PROBABILITY: Final = 0.8
+"""How often a transfer targets a node that is down or paused, if there is one. The leader must then abort it."""
 
 
 @dataclass(frozen=True)
-class Leaving:
+class Removal:
     targets: tuple[str, ...]
     held: tuple[str, ...] = ()
 
@@ -40,8 +39,8 @@ class Leaving:
 
 
 @dataclass(frozen=True)
-class HandingOver:
-    """There is nothing to lift: somebody leads, as before."""
+class LeadershipTransfer:
+    """A transfer leaves nothing to heal."""
 
     to: str
 
@@ -61,8 +60,7 @@ class HandingOver:
 
 @dataclass(frozen=True)
 class MembershipFault:
-    """Not exclusive: a node that has left can still be killed or paused, if it has a server. The capability keeps track
-    of the nodes that have left because of any fault."""
+    """Not exclusive, since a removed node can still be killed or paused."""
 
     name: str = "membership"
     needs: str = "membership"
@@ -70,32 +68,31 @@ class MembershipFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """At least one node has to stay."""
-        leaving = {target: weight for target, weight in WEIGHTS.items() if target != ALL}
-        return aimed({**leaving, HAND_OVER: 4})
+        weights = {target: weight for target, weight in WEIGHTS.items() if target != ALL}  # one node must stay
+        return target_variants({**weights, HAND_OVER: 4})
 
-    def plan(self, variant: str, view: ClusterView, rng: Random) -> Leaving | HandingOver:
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Removal | LeadershipTransfer:
         if len(view.nodes) < 2:
             raise NoTarget("there is no other node")
         if variant == HAND_OVER:
-            return HandingOver(_successor(view, rng))
-        leaving = choose(variant, view, rng)
-        if len(leaving) == len(view.nodes):
+            return LeadershipTransfer(_successor(view, rng))
+        removed = choose_nodes(variant, view, rng)
+        if len(removed) == len(view.nodes):
             raise NoTarget("at least one node has to stay")
-        return _leaving(leaving, view)
+        return _removal(removed, view)
 
-    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Leaving | HandingOver:
-        """`nodes` that leave, or `to`, the next leader."""
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Removal | LeadershipTransfer:
+        """Accept either `nodes` to remove or `to`, the next leader."""
         check_names(details, ["nodes", "to"], "a membership fault")
         if len(details) != 1:
             raise BadInput("a membership fault takes either 'nodes', which leave, or 'to', the next leader")
         if "to" in details:
             (to,) = node_set({"to": [details["to"]]}, "to", view)
-            return HandingOver(to)
+            return LeadershipTransfer(to)
         nodes = node_set(details, "nodes", view)
         if len(nodes) == len(view.nodes):
             raise BadInput("at least one node has to stay: 'nodes' names all of them")
-        return _leaving(nodes, view)
+        return _removal(nodes, view)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return {"to": value["to"]} if "to" in value else {"nodes": list(value["targets"])}
@@ -103,15 +100,15 @@ class MembershipFault:
 
 def _successor(view: ClusterView, rng: Random) -> str:
     leader = known_leader(view)
-    away = [name for name in view.nodes if name in view.busy and name != leader]
-    if away and rng.random() < IN_VAIN:
-        return rng.choice(away)
+    unavailable = [name for name in view.nodes if name in view.busy and name != leader]
+    if unavailable and rng.random() < UNAVAILABLE_SUCCESSOR_PROBABILITY:
+        return rng.choice(unavailable)
     return rng.choice([name for name in view.nodes if name != leader])
 
 
-def _leaving(nodes: tuple[str, ...], view: ClusterView) -> Leaving:
-    """Raises NoTarget if the nodes have to be free, and are not."""
-    return Leaving(require_free(nodes, view), held=nodes) if view.leavers_end else Leaving(nodes)
+def _removal(nodes: tuple[str, ...], view: ClusterView) -> Removal:
+    """Raises NoTarget if removal ends the servers and another fault holds one of them."""
+    return Removal(require_free(nodes, view), held=nodes) if view.leavers_end else Removal(nodes)
 
 
 FAULT: Final = MembershipFault()

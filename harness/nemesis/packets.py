@@ -1,8 +1,6 @@
-"""Packets: links that lose, duplicate, corrupt, delay and reorder what is sent over them, that are narrow, or that hold
-it back for a while.
+"""Packet faults: loss, duplication, corruption, delay, reordering, bandwidth limits and clogged links.
 
-Each variant says what happens, and where: on every link, on those of one node, in one direction between two nodes, or
-between two groups of nodes. Several clogged links need not be freed in the order in which they were clogged.
+A variant names an effect and a scope: all links, one node's links, a single link, or the links between two groups.
 """
 
 from __future__ import annotations
@@ -10,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from math import exp, log
 from random import Random
 from typing import Any, Final
 
@@ -18,6 +15,7 @@ from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.nemesis.details import bytes_per_s, check_names, fraction, links, positive_seconds
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.link_sets import both_ways, one_way
+from raftstorm.harness.nemesis.targets import log_uniform
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 from raftstorm.harness.on_nodes.impairment import NAMES, Impairment
 from raftstorm.harness.world import Future, World
@@ -30,8 +28,8 @@ UNSTEADY: Final = "unsteady"
 CORRUPTING: Final = "corrupting"
 NARROW: Final = "narrow"
 CLOGGED: Final = "clogged"
-NARROW_BYTES_S: Final = (20_000, 500_000)
-"""Raft with five nodes and a few hundred operations a second needs about the middle of this range on each link."""
+NARROW_BYTES_PER_S: Final = (20_000, 500_000)
+"""Five Raft nodes at a few hundred operations per second need about the middle of this range on each link."""
 EVERYWHERE: Final = "everywhere"
 NODE: Final = "node"
 LINK: Final = "link"
@@ -39,9 +37,9 @@ GROUPS: Final = "groups"
 
 
 @dataclass(frozen=True)
-class Disturbance:
+class ImpairedLinks:
     links: frozenset[Link]
-    hindrance: Impairment
+    impairment: Impairment
 
     @property
     def targets(self) -> tuple[str, ...]:
@@ -49,24 +47,23 @@ class Disturbance:
 
     def describe(self) -> Mapping[str, Any]:
         links = [link.label for link in sorted(self.links)]
-        return {"links": links, **self.hindrance.as_dict()}
+        return {"links": links, **self.impairment.as_dict()}
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
-        return await require(capabilities.packets).impair(fault, self.links, self.hindrance)
+        return await require(capabilities.packets).impair(fault, self.links, self.impairment)
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
-        """The agent that hinders packets may have ended by itself: then links were free for a while, and nobody knows
-        since when."""
+        """Verify that the packet agent survived until the end. Otherwise the fault's duration is unknown."""
         await stop
-        held = await require(capabilities.packets).verify_active(fault)
-        if not held.effective:
-            raise ControlError(held.reason or "the fault was not in force to its end")
+        evidence = await require(capabilities.packets).verify_active(fault)
+        if not evidence.effective:
+            raise ControlError(evidence.reason or "the fault was not in force to its end")
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
         return await require(capabilities.packets).heal(fault)
 
 
-def _hindrance(shape: str, rng: Random) -> Impairment:
+def _random_impairment(shape: str, rng: Random) -> Impairment:
     if shape == LOSSY:
         return Impairment(loss=round(rng.uniform(0.02, 0.5), 3))
     if shape == DUPLICATING:
@@ -81,15 +78,14 @@ def _hindrance(shape: str, rng: Random) -> Impairment:
     if shape == CORRUPTING:
         return Impairment(corrupt=round(rng.uniform(0.02, 0.3), 3))
     if shape == NARROW:
-        return Impairment(bytes_per_s=float(round(exp(rng.uniform(log(NARROW_BYTES_S[0]), log(NARROW_BYTES_S[1]))))))
+        return Impairment(bytes_per_s=float(round(log_uniform(rng, *NARROW_BYTES_PER_S))))
     return Impairment(clogged=True)
 
 
 _WEIGHTS: Final = {LOSSY: 2, DUPLICATING: 2, REORDERING: 2, SLOW: 3, CLOGGED: 2}
 _REAL_WEIGHTS: Final = {UNSTEADY: 2, CORRUPTING: 1, NARROW: 2}
-"""For real links. A simulated link that loses, delays and reorders messages already shows a protocol all the effects of
-these; if they were in the deck, it would meet each of the others less often."""
-_PLACES: Final = {EVERYWHERE: 2, NODE: 2, LINK: 2, GROUPS: 2}
+"""Not scheduled in simulations, where loss, delay and reordering already have the same effects on the protocol."""
+_SCOPE_WEIGHTS: Final = {EVERYWHERE: 2, NODE: 2, LINK: 2, GROUPS: 2}
 
 
 @dataclass(frozen=True)
@@ -101,65 +97,64 @@ class PacketFault:
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
         return {
-            f"{shape}-{place}": Variant(weight * place_weight, brief=(shape, place) == (CLOGGED, EVERYWHERE))
+            f"{shape}-{scope}": Variant(weight * scope_weight, brief=(shape, scope) == (CLOGGED, EVERYWHERE))
             for shape, weight in _WEIGHTS.items()
-            for place, place_weight in _PLACES.items()
+            for scope, scope_weight in _SCOPE_WEIGHTS.items()
         } | {
-            f"{shape}-{place}": Variant(weight * place_weight, simulated=False)
+            f"{shape}-{scope}": Variant(weight * scope_weight, simulated=False)
             for shape, weight in _REAL_WEIGHTS.items()
-            for place, place_weight in _PLACES.items()
+            for scope, scope_weight in _SCOPE_WEIGHTS.items()
         }
 
-    def plan(self, variant: str, view: ClusterView, rng: Random) -> Disturbance:
-        shape, _, place = variant.partition("-")
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> ImpairedLinks:
+        shape, _, scope = variant.partition("-")
         if len(view.nodes) < 2:
             raise NoTarget("there are no links between fewer than two nodes")
-        return Disturbance(links_at(place, view, rng), _hindrance(shape, rng))
+        return ImpairedLinks(choose_links(scope, view, rng), _random_impairment(shape, rng))
 
-    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Disturbance:
-        """`links`, each a sender and a receiver, and what happens to messages on them: `loss`, `duplicate`, `slow`,
-        `corrupt` (probabilities), `slow_s` (how much longer slow ones take, at most), `delay_s` (for all of them),
-        `jitter_s` (how much longer or shorter), `bytes_per_s` (the bandwidth), `clogged`."""
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> ImpairedLinks:
+        """Accept `links` and the fields of `Impairment`."""
         check_names(details, ["links", *NAMES], "a packets fault")
         clogged = details.get("clogged", False)
         if not isinstance(clogged, bool):
             raise BadInput(f"'clogged' takes true or false, not {clogged!r}")
-        chances = {name: fraction(details, name) for name in ("loss", "duplicate", "slow", "corrupt")}
-        waits = {name: positive_seconds(details, name) for name in ("slow_s", "delay_s", "jitter_s") if name in details}
-        width = {"bytes_per_s": bytes_per_s(details)} if "bytes_per_s" in details else {}
-        hindrance = Impairment(**chances, **waits, **width, clogged=clogged)
-        if hindrance == Impairment():
+        probabilities = {name: fraction(details, name) for name in ("loss", "duplicate", "slow", "corrupt")}
+        delays = {
+            name: positive_seconds(details, name) for name in ("slow_s", "delay_s", "jitter_s") if name in details
+        }
+        bandwidth = {"bytes_per_s": bytes_per_s(details)} if "bytes_per_s" in details else {}
+        impairment = Impairment(**probabilities, **delays, **bandwidth, clogged=clogged)
+        if impairment == Impairment():
             raise BadInput(
                 "a packets fault takes 'loss', 'duplicate', 'corrupt', 'slow', 'delay_s', 'bytes_per_s' or 'clogged'"
             )
-        return Disturbance(links(details, view), hindrance)
+        return ImpairedLinks(links(details, view), impairment)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         shape = {name: value[name] for name in NAMES if name in value}
         return {"links": [link.split("->") for link in value["links"]], **shape}
 
 
-def links_at(place: str, view: ClusterView, rng: Random) -> frozenset[Link]:
-    """Those of all nodes, those of one node, a single link, or those between two groups, as drawn."""
-    if place == EVERYWHERE:
+def choose_links(scope: str, view: ClusterView, rng: Random) -> frozenset[Link]:
+    """Choose random links within a scope, favouring those of the leader."""
+    if scope == EVERYWHERE:
         return one_way(view.nodes, view.nodes)
-    if place == GROUPS:
+    if scope == GROUPS:
         return _between_groups(view, rng)
     node = view.leader if view.leader is not None and rng.random() < 0.5 else rng.choice(view.nodes)
     others = [name for name in view.nodes if name != node]
-    if place == NODE:
+    if scope == NODE:
         return both_ways([node], others)
     other = rng.choice(others)
     return frozenset({Link(node, other) if rng.random() < 0.5 else Link(other, node)})
 
 
 def _between_groups(view: ClusterView, rng: Random) -> frozenset[Link]:
-    """What some nodes send to some others, and in half of the draws also what these send back. With more than two
-    nodes, at least one group has several."""
+    """Choose the links from one random group to another, and half of the time also those back."""
     count = len(view.nodes)
-    drawn = rng.sample(view.nodes, rng.randint(min(3, count), count))
-    border = rng.randint(1, len(drawn) - 1)
-    return (one_way if rng.random() < 0.5 else both_ways)(drawn[:border], drawn[border:])
+    chosen = rng.sample(view.nodes, rng.randint(min(3, count), count))
+    split = rng.randint(1, len(chosen) - 1)
+    return (one_way if rng.random() < 0.5 else both_ways)(chosen[:split], chosen[split:])
 
 
 FAULT: Final = PacketFault()

@@ -1,7 +1,7 @@
-"""Partitions: nodes that do not hear each other.
+"""Network partitions.
 
-Clients and the control path are never cut: the answers that a client gets on the wrong side of a partition are exactly
-what is tested.
+Clients and control connections are never cut, because the responses on the wrong side of a partition are exactly what
+is being tested.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.nemesis.details import check_names, node_list
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.nemesis.link_sets import Links
-from raftstorm.harness.nemesis.targets import in_order, known_leader, majority, pick
+from raftstorm.harness.nemesis.targets import in_order, known_leader, majority, sample_nodes
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
 
 
 @dataclass(frozen=True)
 class Cut:
-    """A planned partition. `groups` tell people who is on which side."""
+    """A planned partition. `groups` only describes it in reports."""
 
     links: Links
     groups: tuple[tuple[str, ...], ...]
@@ -43,21 +43,21 @@ class Cut:
 
 
 def _split(view: ClusterView, group: list[str] | tuple[str, ...]) -> Cut:
-    """`group` against the rest."""
+    """Separate `group` from all other nodes."""
     left = in_order(group, view)
     right = tuple(name for name in view.nodes if name not in left)
     return Cut(link_sets.components(left, right), (left, right))
 
 
 def halves(view: ClusterView, rng: Random) -> Cut:
-    """As even as possible: with an even number of nodes neither side has a majority."""
-    return _split(view, pick(view.nodes, len(view.nodes) // 2, view.leader, rng))
+    """Split the nodes as evenly as possible. With an even number of nodes, neither side has a majority."""
+    return _split(view, sample_nodes(view.nodes, len(view.nodes) // 2, view.leader, rng))
 
 
 def majority_minority(view: ClusterView, rng: Random) -> Cut:
-    """A majority against a minority of any size; the leader is equally often on either side."""
-    most = max(1, len(view.nodes) - majority(len(view.nodes)))
-    return _split(view, pick(view.nodes, rng.randint(1, most), view.leader, rng))
+    """Split off a minority of any size, which includes the leader half of the time."""
+    max_size = max(1, len(view.nodes) - majority(len(view.nodes)))
+    return _split(view, sample_nodes(view.nodes, rng.randint(1, max_size), view.leader, rng))
 
 
 def isolate_leader(view: ClusterView, rng: Random) -> Cut:
@@ -80,16 +80,16 @@ def bridge(view: ClusterView, rng: Random) -> Cut:
 
 def majorities_ring(view: ClusterView, rng: Random) -> Cut:
     """Every node sees a majority, and no two see the same one."""
-    circle = tuple(rng.sample(view.nodes, len(view.nodes)))
-    links = link_sets.majorities_ring(circle)
+    ring = tuple(rng.sample(view.nodes, len(view.nodes)))
+    links = link_sets.majorities_ring(ring)
     if not links:
         raise NoTarget("a ring of majorities takes four nodes")
-    return Cut(links, (circle,))
+    return Cut(links, (ring,))
 
 
 def one_way(view: ClusterView, rng: Random) -> Cut:
-    """One node, half of the time the leader, that is heard but does not hear, or hears but is not heard."""
-    (victim,) = pick(view.nodes, 1, view.leader, rng)
+    """Cut either the incoming or the outgoing links of one node, which is the leader half of the time."""
+    (victim,) = sample_nodes(view.nodes, 1, view.leader, rng)
     others = tuple(name for name in view.nodes if name != victim)
     groups = ((victim,), others) if rng.random() < 0.5 else (others, (victim,))
     return Cut(link_sets.one_way(*groups), groups)
@@ -122,15 +122,17 @@ class Partition:
         return _PLANS[variant][1](view, rng)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Cut:
-        """`groups` that do not reach each other (a node in none of them reaches all; a single group is cut off from all
-        others), or `links` that are cut, each a source and a target."""
+        """Accept either the `links` to cut, or `groups` to separate.
+
+        A node outside all groups reaches everyone. A single group is separated from all other nodes.
+        """
         check_names(details, ["groups", "links"], "a partition")
         if len(details) != 1:
             raise BadInput("a partition takes either 'groups' or 'links'")
         return _cut_links(details["links"], view) if "links" in details else _cut_groups(details["groups"], view)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Groups if they describe the partition completely, otherwise links."""
+        """Return groups if they describe the partition completely, otherwise links."""
         links = frozenset(Link(*link.split("->")) for link in value["cut"])
         groups = [list(group) for group in value["groups"]]
         if len(groups) > 1 and link_sets.components(*groups) == links:
@@ -140,12 +142,12 @@ class Partition:
 
 def _cut_groups(value: Any, view: ClusterView) -> Cut:
     groups = tuple(node_list(group, "groups", view) for group in _lists(value, "groups"))
-    everyone = [name for group in groups for name in group]
+    grouped = [name for group in groups for name in group]
     if len(groups) == 1:
-        groups = (*groups, tuple(name for name in view.nodes if name not in everyone))
+        groups = (*groups, tuple(name for name in view.nodes if name not in grouped))
     if not groups[-1]:
-        raise BadInput("one of the 'groups' has every node, so there is none to cut off from it")
-    if len(set(everyone)) < len(everyone):
+        raise BadInput("a group in 'groups' contains every node, so nothing would be cut")
+    if len(set(grouped)) < len(grouped):
         raise BadInput("a node is in two 'groups'")
     return Cut(link_sets.components(*groups), groups)
 
@@ -153,7 +155,7 @@ def _cut_groups(value: Any, view: ClusterView) -> Cut:
 def _cut_links(value: Any, view: ClusterView) -> Cut:
     pairs = [node_list(pair, "links", view) for pair in _lists(value, "links")]
     if any(len(pair) != 2 for pair in pairs):
-        raise BadInput("each of the 'links' takes two nodes, the sender and the one that does not hear it")
+        raise BadInput("each of the 'links' takes two nodes, a sender and a receiver")
     links = frozenset(Link(*pair) for pair in pairs)
     sources = tuple(name for name in view.nodes if any(link.source == name for link in links))
     targets = tuple(name for name in view.nodes if any(link.target == name for link in links))

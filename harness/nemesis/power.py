@@ -1,8 +1,7 @@
-"""Power: machines that lose it, and with it everything that their disks had not made durable.
+"""Power failures, which lose unsynced data.
 
-When a process is killed, the kernel keeps what it had received; a power failure takes that too, and tears whatever was
-being written. It comes at once, or between any two effects of what the process does next, or just when something is
-being made durable, of which a part remains (`torn`).
+Killing a process leaves its writes in the kernel's page cache. A power failure loses those too. It happens immediately,
+after a number of disk operations (`after_effects`), or in the middle of a sync (`torn`).
 """
 
 from __future__ import annotations
@@ -16,11 +15,11 @@ from typing import Any, Final
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import AFTER_EFFECTS, TORN, check_names, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
-from raftstorm.harness.nemesis.targets import ALL, FEWER_THAN_HALF, MAJORITY, WEIGHTS, aimed, choose
+from raftstorm.harness.nemesis.targets import ALL, MAJORITY, MINORITY_WEIGHTS, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 AT_WORK: Final = "at-work"
-MOST_EFFECTS: Final = 20
+MAX_EFFECTS: Final = 20
 
 
 @dataclass(frozen=True)
@@ -49,21 +48,20 @@ class PowerFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """Torn writes hit only a minority: without a quorum there is soon nothing to make durable."""
+        """Torn writes target only a minority, because without a quorum there is soon nothing to sync."""
         return {
-            **aimed(WEIGHTS | {MAJORITY: 2, ALL: 2}, stops=True),
-            **aimed(shape=AT_WORK, stops=True),
-            **aimed(FEWER_THAN_HALF, shape=TORN),
+            **target_variants(WEIGHTS | {MAJORITY: 2, ALL: 2}, stops=True),
+            **target_variants(shape=AT_WORK, stops=True),
+            **target_variants(MINORITY_WEIGHTS, shape=TORN),
         }
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Outage:
         at_work, torn = variant.startswith(AT_WORK), variant.startswith(TORN)
-        targets = choose(variant.removeprefix(f"{AT_WORK}-").removeprefix(f"{TORN}-"), view, rng)
-        return Outage(targets, rng.randint(0, MOST_EFFECTS) if at_work else None, torn)
+        targets = choose_nodes(variant.removeprefix(f"{AT_WORK}-").removeprefix(f"{TORN}-"), view, rng)
+        return Outage(targets, rng.randint(0, MAX_EFFECTS) if at_work else None, torn)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Outage:
-        """`nodes`: those that lose power. `after_effects`: not at once, but after the server has done this many more
-        things. `torn`: true means just when it makes something durable, of which a part remains."""
+        """Accept `nodes`, and optionally `after_effects` or `torn`."""
         check_names(details, ["nodes", AFTER_EFFECTS, TORN], "a power fault")
         after, torn = details.get(AFTER_EFFECTS), details.get(TORN, False)
         if not isinstance(torn, bool):

@@ -1,10 +1,8 @@
-"""Kill and pause: processes that are gone, and processes that stand still.
+"""Kill and pause faults.
 
-Killing (SIGKILL) takes everything that the process held in memory, including what it had written but not synced, as far
-as the node keeps that to itself. Ending the fault starts it again. Pausing (SIGSTOP) is nastier than it looks: the
-process wakes up later without knowing that time has passed.
-
-Both are exclusive: a node that is down is not paused, a paused one is not killed, and nothing is started twice.
+A kill (SIGKILL) loses everything in the process's memory, including writes that it has buffered. Healing restarts it. A
+paused process (SIGSTOP) later resumes without knowing that time has passed. Both kinds are exclusive, so a node is
+never paused while down, killed while paused, or started twice.
 """
 
 from __future__ import annotations
@@ -17,12 +15,22 @@ from typing import Any, Final
 
 from raftstorm.harness.nemesis.details import check_names, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
-from raftstorm.harness.nemesis.targets import ALL, DEPOSED, LEADER, MAJORITY, MINORITY, ONE, WEIGHTS, aimed, choose
+from raftstorm.harness.nemesis.targets import (
+    ALL,
+    DEPOSED,
+    LEADER,
+    MAJORITY,
+    MINORITY,
+    ONE,
+    WEIGHTS,
+    choose_nodes,
+    target_variants,
+)
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 
 @dataclass(frozen=True)
-class Killing:
+class Kill:
     targets: tuple[str, ...]
 
     def describe(self) -> Mapping[str, Any]:
@@ -36,7 +44,7 @@ class Killing:
 
 
 @dataclass(frozen=True)
-class Pausing:
+class Pause:
     targets: tuple[str, ...]
 
     def describe(self) -> Mapping[str, Any]:
@@ -52,21 +60,19 @@ class Pausing:
 @dataclass(frozen=True)
 class ProcessFault:
     name: str
-    injection: type[Killing] | type[Pausing]
+    injection: type[Kill] | type[Pause]
     weights: Mapping[str, int]
-    """By target."""
     needs: str = "processes"
     exclusive: bool = True
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        return aimed(self.weights, stops=True)
+        return target_variants(self.weights, stops=True)
 
-    def plan(self, variant: str, view: ClusterView, rng: Random) -> Killing | Pausing:
-        return self.injection(choose(variant, view, rng))
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Kill | Pause:
+        return self.injection(choose_nodes(variant, view, rng))
 
-    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Killing | Pausing:
-        """`nodes`: the nodes to hit."""
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Kill | Pause:
         check_names(details, ["nodes"], f"a {self.name}")
         return self.injection(require_free(node_set(details, "nodes", view), view))
 
@@ -74,6 +80,6 @@ class ProcessFault:
         return {"nodes": list(value["targets"])}
 
 
-# Killing many nodes shows what was acknowledged but not synced; pausing many shows little but that time has passed.
-KILL: Final = ProcessFault("kill", Killing, WEIGHTS | {ONE: 2, MINORITY: 2, LEADER: 4, MAJORITY: 2, ALL: 3, DEPOSED: 2})
-PAUSE: Final = ProcessFault("pause", Pausing, WEIGHTS | {ONE: 2, MINORITY: 2, LEADER: 4})
+# Killing many nodes exposes writes that were acknowledged but not synced. Pausing many reveals little.
+KILL: Final = ProcessFault("kill", Kill, WEIGHTS | {ONE: 2, MINORITY: 2, LEADER: 4, MAJORITY: 2, ALL: 3, DEPOSED: 2})
+PAUSE: Final = ProcessFault("pause", Pause, WEIGHTS | {ONE: 2, MINORITY: 2, LEADER: 4})

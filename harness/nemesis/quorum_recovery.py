@@ -1,8 +1,8 @@
-"""Gives a cluster time to recover after faults have taken its quorum away.
+"""Gives a cluster time to recover after faults have cost it its quorum.
 
-Losing the quorum is intended. But if many kinds of fault take nodes, one of them is always waiting for a node to come
-back, and takes it at once: nobody is ever elected, and a run shows nothing. So once too few nodes are free for a
-quorum, no more are taken until a quorum is free again and somebody has led it for a moment.
+Losing the quorum is intended. But with many kinds of fault, one is always waiting to take the next node that comes
+back, so no leader is ever elected and the run tests nothing. Therefore, after a quorum is lost, no more nodes are taken
+until a leader has been stable for a moment.
 """
 
 from __future__ import annotations
@@ -12,23 +12,23 @@ from typing import Final
 from raftstorm.harness.nemesis.fault import ClusterView
 from raftstorm.harness.nemesis.targets import majority
 
-LEADS_NS: Final = 1_500_000_000
-"""How long somebody has to lead: clients that have waited get answers, and nodes that were down catch up."""
+STABLE_LEADER_NS: Final = 1_500_000_000
+"""Long enough for waiting clients to get responses and for restarted nodes to catch up."""
 
 
 class QuorumRecovery:
     def __init__(self) -> None:
-        self._down = False
-        self._leads_since_ns: int | None = None
+        self._recovering = False
+        self._leader_since_ns: int | None = None
 
     def needed(self, view: ClusterView, now_ns: int) -> bool:
-        """Call this whenever a fault looks for nodes."""
+        """Update the state from `view`, and return True while the cluster is still recovering."""
         if len(view.free) < majority(len(view.nodes)):
-            self._down, self._leads_since_ns = True, None
+            self._recovering, self._leader_since_ns = True, None
         elif view.leader is None:
-            self._leads_since_ns = None
-        elif self._leads_since_ns is None:
-            self._leads_since_ns = now_ns
-        elif now_ns - self._leads_since_ns >= LEADS_NS:
-            self._down = False
-        return self._down
+            self._leader_since_ns = None
+        elif self._leader_since_ns is None:
+            self._leader_since_ns = now_ns
+        elif now_ns - self._leader_since_ns >= STABLE_LEADER_NS:
+            self._recovering = False
+        return self._recovering

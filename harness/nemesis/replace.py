@@ -1,7 +1,7 @@
-"""Replaced nodes: machines that are lost for good with everything on their disks, and empty ones in their place.
+"""Replacement faults: a machine is lost together with its disk, and an empty one takes its place.
 
-This is what an operator does: the lost node is removed from the membership, the new one joins, catches up, and votes
-again. Nothing that the others agreed on may have depended on the lost node's memory.
+As an operator would, the fault removes the lost node from the membership and lets the new one join and catch up. No
+committed state may depend on the lost node.
 """
 
 from __future__ import annotations
@@ -15,7 +15,14 @@ from typing import Any, Final
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names, node_set, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, require
-from raftstorm.harness.nemesis.targets import FEWER_THAN_HALF, LEADER, ONE, aimed, choose, spares_quorum
+from raftstorm.harness.nemesis.targets import (
+    LEADER,
+    MINORITY_WEIGHTS,
+    ONE,
+    choose_nodes,
+    spares_quorum,
+    target_variants,
+)
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 
 
@@ -41,21 +48,21 @@ class ReplaceFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """The remaining nodes have to remove the lost ones from the membership."""
-        return aimed(FEWER_THAN_HALF | {ONE: 3, LEADER: 2})
+        """Only a minority is lost, because a quorum must remove it from the membership."""
+        return target_variants(MINORITY_WEIGHTS | {ONE: 3, LEADER: 2})
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Replacement:
-        targets = choose(variant, view, rng)
+        targets = choose_nodes(variant, view, rng)
         if not spares_quorum(targets, view):
             raise NoTarget("too few nodes would be left to remove the lost ones")
         return Replacement(targets)
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Replacement:
-        """`nodes`: the lost ones, fewer than half of all."""
+        """Accept `nodes`, which must be a minority."""
         check_names(details, ["nodes"], "a replace fault")
         nodes = node_set(details, "nodes", view)
         if not spares_quorum(nodes, view):
-            raise BadInput("'nodes' takes fewer than half of all: the others could not remove more from the cluster")
+            raise BadInput("'nodes' must be fewer than half of all nodes, so that the rest can remove them")
         return Replacement(require_free(nodes, view))
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

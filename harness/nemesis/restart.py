@@ -1,11 +1,11 @@
-"""Restarts: servers that are killed and started again, over and over or one after another.
+"""Restart faults, which kill servers and start them again repeatedly.
 
-- storm: the same nodes go down together, come back, and go down again, until the fault ends. A server that has hardly
-  recovered has just truncated its log, or just read back its vote, or is still catching up.
-- rolling: one node after another, each once the previous one answers again, as operators do to deploy a new version.
-  There is always a quorum, but never one that has been up for long.
+- storm: the same nodes crash together over and over. Each crash hits a server that has just truncated its log, has just
+  read back its vote, or is still catching up.
+- rolling: each node restarts once the previous one responds again, as in a deployment. There is always a quorum, but
+  never one that has been up for long.
 
-Both hold all their nodes from beginning to end. They report what they did when they end.
+Both hold all their targets throughout, and list their kills in the evidence of the end event.
 """
 
 from __future__ import annotations
@@ -19,27 +19,26 @@ from typing import Any, Final
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names, node_list, node_set, positive_seconds, require_free
 from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
-from raftstorm.harness.nemesis.targets import ALL, DEPOSED, WEIGHTS, aimed, choose
+from raftstorm.harness.nemesis.targets import ALL, DEPOSED, WEIGHTS, choose_nodes, target_variants
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
 
 STORM: Final = "storm"
 ROLLING: Final = "rolling"
 UP_S: Final = (0.02, 1.0)
-"""From the moment when a server listens again until it is killed again."""
+"""The time from a server listening again to its next kill."""
 DOWN_S: Final = (0.02, 0.3)
 
-Kill = dict[str, Any]
-"""The report of one kill: the nodes, and the trouble, if there was any."""
+KillRecord = dict[str, Any]
+"""The nodes of one kill, and the reason if it failed."""
 
 
 @dataclass(frozen=True)
-class Restarting:
-    """What storms and rolling restarts share: they begin with a kill, note each one that follows, and end with all
-    nodes up."""
+class RepeatedRestart:
+    """The base of storms and rolling restarts, which record each kill and end with all nodes up."""
 
     targets: tuple[str, ...]
-    kills: list[Kill] = field(default_factory=list, compare=False, kw_only=True)
+    kills: list[KillRecord] = field(default_factory=list, compare=False, kw_only=True)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
         up = await require(capabilities.processes).restart(self.targets)
@@ -47,13 +46,13 @@ class Restarting:
 
     async def _kill(self, names: tuple[str, ...], capabilities: Capabilities) -> Evidence:
         killed = await require(capabilities.processes).kill(names)
-        trouble = {} if killed.effective else {"trouble": killed.reason}
-        self.kills.append({"nodes": list(names), **trouble})
+        failure = {} if killed.effective else {"trouble": killed.reason}
+        self.kills.append({"nodes": list(names), **failure})
         return killed
 
 
 @dataclass(frozen=True)
-class Storm(Restarting):
+class Storm(RepeatedRestart):
     up_s: float
     down_s: float
 
@@ -74,8 +73,8 @@ class Storm(Restarting):
 
 
 @dataclass(frozen=True)
-class Rolling(Restarting):
-    """`targets` in the order in which they are restarted."""
+class Rolling(RepeatedRestart):
+    """Restarts the `targets` in order."""
 
     def describe(self) -> Mapping[str, Any]:
         return {"shape": ROLLING}
@@ -85,8 +84,8 @@ class Rolling(Restarting):
 
     async def sustain(self, fault: str, capabilities: Capabilities, world: World, stop: Future[None]) -> None:
         processes = require(capabilities.processes)
-        for before, name in zip(self.targets, self.targets[1:], strict=False):
-            up = await processes.restart((before,))
+        for previous, name in zip(self.targets, self.targets[1:], strict=False):
+            up = await processes.restart((previous,))
             if stop.done() or not up.effective:
                 return
             await self._kill((name,), capabilities)
@@ -101,8 +100,8 @@ class RestartFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        """A storm needs time; but one that takes the quorum away, over and over, must not last that long."""
-        storms = aimed(WEIGHTS | {DEPOSED: 1}, shape=STORM, stops=True).items()
+        """Storms are long, unless they cost the cluster its quorum."""
+        storms = target_variants(WEIGHTS | {DEPOSED: 1}, shape=STORM, stops=True).items()
         return {
             **{name: Variant(variant.weight, long=not variant.brief) for name, variant in storms},
             ROLLING: Variant(3, long=True),
@@ -110,14 +109,13 @@ class RestartFault:
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Storm | Rolling:
         if variant == ROLLING:
-            everyone = choose(ALL, view, rng)
+            everyone = choose_nodes(ALL, view, rng)
             return Rolling(tuple(rng.sample(everyone, len(everyone))))
-        targets = choose(variant.removeprefix(f"{STORM}-"), view, rng)
+        targets = choose_nodes(variant.removeprefix(f"{STORM}-"), view, rng)
         return Storm(targets, round(rng.uniform(*UP_S), 3), round(rng.uniform(*DOWN_S), 3))
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> Storm | Rolling:
-        """`shape`: a storm of these `nodes`, which stay up for `up_s` and down for `down_s`; or a rolling restart of
-        these `nodes` in this order."""
+        """Accept `shape` and `nodes`, with `up_s` and `down_s` for a storm. A rolling restart keeps the order."""
         check_names(details, ["nodes", "shape", "up_s", "down_s"], "a restart")
         shape = details.get("shape")
         if shape not in (STORM, ROLLING):
@@ -125,7 +123,7 @@ class RestartFault:
             raise BadInput(f"'shape' takes {STORM} or {ROLLING}, {given}")
         if shape == ROLLING:
             if "up_s" in details or "down_s" in details:
-                raise BadInput("'up_s' and 'down_s' are only for storms: a rolling restart takes its own time")
+                raise BadInput("'up_s' and 'down_s' apply only to storms, not to rolling restarts")
             return Rolling(require_free(node_list(details.get("nodes"), "nodes", view), view))
         nodes = require_free(node_set(details, "nodes", view), view)
         return Storm(nodes, positive_seconds(details, "up_s"), positive_seconds(details, "down_s"))

@@ -1,18 +1,13 @@
-"""Schedules: what the nemesis does in a run, drawn from the seed before the run begins.
+"""Generates a run's fault schedule from its seed.
 
-A quiet beginning, so that there is something to lose; then each kind of fault on its own track, so that faults of
-different kinds overlap; and every fault ended before the quiet end. Variants are dealt from decks, so that a run gets
-its share of each. The targets are chosen when a fault begins, because the leader is not known before.
+A run starts and ends without faults, so that there is data to lose and time to recover. Each kind of fault has its own
+track, so different kinds overlap. Targets are chosen only when a fault begins, since the leader is unknown until then.
+coincidences.py aligns faults with each other, and load_shaping.py varies the load around partitions.
 
-**Coincidences.** Some faults are moved close to others, because some bugs need both at once (coincidences.py). In a
-swarm, clients also do more or less than usual around partitions (calms.py).
+In a swizzled schedule, after FoundationDB's "swizzle-clogging", each fault targets one node or link. Faults come in
+groups that begin in one order and end in another, which produces states that no single fault does.
 
-**Swizzled.** The other shape of a schedule (after Jepsen's "swizzle-clog", and FoundationDB's before it): every fault
-hits one node or link, and faults come in groups, begun one after another in one order and lifted in another. In
-between, the cluster goes through states that no single fault produces, and it leaves them by another way.
-
-**Many kinds.** If there are more than a few kinds, each comes less often but lasts no longer, so that no more faults
-are in force at a time: a cluster that is never whole shows little but that it stands still.
+With more than a few kinds, each is scheduled less often, because a cluster that is never healthy reveals little.
 """
 
 from __future__ import annotations
@@ -23,58 +18,57 @@ from itertools import accumulate
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.coincidences import Occasion, coincide
+from raftstorm.harness.nemesis.coincidences import Trigger, align_faults
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
-from raftstorm.harness.nemesis.fault import FaultKind, Variant, hits_one
-from raftstorm.harness.nemesis.load_shaping import calms
+from raftstorm.harness.nemesis.fault import FaultKind, Variant, has_single_target
+from raftstorm.harness.nemesis.load_shaping import load_changes
 from raftstorm.harness.nemesis.time_slots import Slot, Window
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 
-QUIET_BEGINNING_S: Final = 5.0
+QUIET_START_S: Final = 5.0
 QUIET_END_S: Final = 3.0
-QUIET_SHARE: Final = 0.1
-"""Of a short run, at each end."""
+MAX_QUIET_FRACTION: Final = 0.1
+"""Caps each quiet period of a short run."""
 BRIEF: Final = (0.15, 0.35)
 SHORT: Final = (0.2, 0.5)
 LONG: Final = (0.5, 1.2)
-"""Durations, in intervals. Most faults are short, so that the cluster recovers between them and clients make progress;
-brief variants are shorter still."""
-LONG_SHARE: Final = 0.2
+"""Durations, in intervals. Most faults are short, so that the cluster recovers and clients make progress."""
+LONG_PROBABILITY: Final = 0.2
 
 RANDOM: Final = "random"
 SWIZZLED: Final = "swizzled"
 SHAPES: Final = (RANDOM, SWIZZLED)
-GROUP: Final = (2, 4)
-"""How many faults a group of a swizzled schedule has."""
+GROUP_SIZE: Final = (2, 4)
+"""The number of faults in a group of a swizzled schedule."""
 STAGGER: Final = (0.05, 0.15)
-"""Between the beginnings, or ends, of two faults of a group, in intervals."""
+"""The time between consecutive starts, or ends, within a group, in intervals."""
 INTERVAL_S: Final = 5.0
 FEW_KINDS: Final = 4
 
 
 @dataclass(frozen=True)
 class ScheduledCommand:
-    """A command, and when (seconds of run time since the main phase began)."""
+    """A command and its time, in seconds since the main phase began."""
 
     at_s: float
     command: Command
 
 
 class Pace(NamedTuple):
-    """How often faults of one kind come: `rarity` intervals apart. Their durations are in intervals."""
+    """Faults of one kind start `rarity` intervals apart on average."""
 
     interval_s: float
     rarity: float = 1.0
 
     @property
-    def apart_s(self) -> float:
+    def spacing_s(self) -> float:
         return self.interval_s * self.rarity
 
 
-def window(time_limit_s: float) -> Window:
+def fault_window(time_limit_s: float) -> Window:
     return Window(
-        min(QUIET_BEGINNING_S, QUIET_SHARE * time_limit_s),
-        time_limit_s - min(QUIET_END_S, QUIET_SHARE * time_limit_s),
+        min(QUIET_START_S, MAX_QUIET_FRACTION * time_limit_s),
+        time_limit_s - min(QUIET_END_S, MAX_QUIET_FRACTION * time_limit_s),
     )
 
 
@@ -87,68 +81,74 @@ def generate_schedule(
     rarity: float = 1.0,
     shape: str = RANDOM,
     load: float = 0.0,
-    occasions: Sequence[Occasion] = (),
+    triggers: Sequence[Trigger] = (),
 ) -> list[ScheduledCommand]:
-    """The commands of a run, sorted by time. `interval_s`: mean seconds between the beginnings of two faults (or
-    groups) of one kind, which also scales their durations; `rarity`: they come that many times less often, but last as
-    long. `load`: the usual one, if it is to change around partitions. `occasions`: coincidences of this run, besides
-    the usual ones. Every kind comes at least once, and every fault is ended."""
-    open_s, pace = window(time_limit_s), Pace(interval_s, rarity)
-    draw = _swizzled if shape == SWIZZLED else _track
-    tracks = {name: draw(rng, kinds[name], open_s, pace) for name in sorted(kinds)}
+    """Return a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
+
+    `interval_s` is the mean time between faults of one kind, and also scales their durations. `rarity` spaces them
+    further apart without making them longer. A non-zero `load` is the normal request rate, and enables load shaping.
+    `triggers` adds to the default coincidences.
+    """
+    window, pace = fault_window(time_limit_s), Pace(interval_s, rarity)
+    generate_track = _swizzled_track if shape == SWIZZLED else _random_track
+    tracks = {name: generate_track(rng, kinds[name], window, pace) for name in sorted(kinds)}
     if shape == RANDOM:
-        tracks = coincide(rng, tracks, kinds, open_s, occasions)
+        tracks = align_faults(rng, tracks, kinds, window, triggers)
     slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)
-    loads = calms(rng, tracks.get("partition", ()), load, open_s) if load else ()
+    loads = load_changes(rng, tracks.get("partition", ()), load, window) if load else ()
     changes = [ScheduledCommand(change.at_s, Load(change.per_second)) for change in loads]
-    return sorted([*changes, *_commands(slots)], key=lambda timed: timed.at_s)
+    return sorted([*changes, *_commands(slots)], key=lambda scheduled: scheduled.at_s)
 
 
 def rarity_of(kinds: int) -> float:
-    """How much less often each of this many kinds comes, so that together they make no more faults than a few would."""
+    """Return the rarity at which this many kinds produce no more faults than `FEW_KINDS` would."""
     return max(1.0, kinds / FEW_KINDS)
 
 
-def turned(
-    commands: Iterable[ScheduledCommand], others: Iterable[ScheduledCommand], at_s: float, mark: str
+def splice_schedules(
+    commands: Iterable[ScheduledCommand], others: Iterable[ScheduledCommand], at_s: float, suffix: str
 ) -> list[ScheduledCommand]:
-    """One schedule until `at_s`, the other from then on: the faults and calms of each that begin in its part, to their
-    ends. `mark` is appended to the names of the other's faults."""
-    first, second = list(commands), [_renamed(timed, mark) for timed in others]
+    """Combine the faults and lulls that start before `at_s` in `commands` with those that start later in `others`.
+
+    `suffix` is appended to the fault ids of `others`.
+    """
+    first, second = list(commands), [_with_id_suffix(scheduled, suffix) for scheduled in others]
     begun = {
-        timed.command.fault
-        for timeds, late in ((first, False), (second, True))
-        for timed in timeds
-        if isinstance(timed.command, Begin) and (timed.at_s >= at_s) is late
+        scheduled.command.fault
+        for schedule, late in ((first, False), (second, True))
+        for scheduled in schedule
+        if isinstance(scheduled.command, Begin) and (scheduled.at_s >= at_s) is late
     }
     kept = [
-        timed for timed in (*first, *second) if isinstance(timed.command, Begin | End) and timed.command.fault in begun
+        scheduled
+        for scheduled in (*first, *second)
+        if isinstance(scheduled.command, Begin | End) and scheduled.command.fault in begun
     ]
     loads = [
-        timed
-        for timeds, late in ((first, False), (second, True))
-        for calm in _calms(timeds)
-        for timed in calm
-        if (calm[0].at_s >= at_s) is late
+        scheduled
+        for schedule, late in ((first, False), (second, True))
+        for lull in _lulls(schedule)
+        for scheduled in lull
+        if (lull[0].at_s >= at_s) is late
     ]
-    return sorted([*loads, *kept], key=lambda timed: timed.at_s)
+    return sorted([*loads, *kept], key=lambda scheduled: scheduled.at_s)
 
 
-def _renamed(timed: ScheduledCommand, mark: str) -> ScheduledCommand:
-    if not isinstance(timed.command, Begin | End):
-        return timed
-    return replace(timed, command=replace(timed.command, fault=f"{timed.command.fault}{mark}"))
+def _with_id_suffix(scheduled: ScheduledCommand, suffix: str) -> ScheduledCommand:
+    if not isinstance(scheduled.command, Begin | End):
+        return scheduled
+    return replace(scheduled, command=replace(scheduled.command, fault=f"{scheduled.command.fault}{suffix}"))
 
 
-def _calms(commands: Iterable[ScheduledCommand]) -> list[list[ScheduledCommand]]:
-    """The changes of the load that belong together: the last of each goes back to the usual one."""
-    loads = [timed for timed in commands if isinstance(timed.command, Load)]
-    calms: list[list[ScheduledCommand]] = [[]]
-    for timed in loads:
-        calms[-1].append(timed)
-        if timed.command == loads[-1].command:
-            calms.append([])
-    return calms[:-1]
+def _lulls(commands: Iterable[ScheduledCommand]) -> list[list[ScheduledCommand]]:
+    """Group the load changes, so that each group ends with a return to the normal load."""
+    loads = [scheduled for scheduled in commands if isinstance(scheduled.command, Load)]
+    load_changes: list[list[ScheduledCommand]] = [[]]
+    for scheduled in loads:
+        load_changes[-1].append(scheduled)
+        if scheduled.command == loads[-1].command:
+            load_changes.append([])
+    return load_changes[:-1]
 
 
 def _slot_order(slot: Slot) -> tuple[float, str]:
@@ -161,56 +161,57 @@ def _commands(slots: Iterable[Slot]) -> Iterable[ScheduledCommand]:
         yield ScheduledCommand(slot.end_s, End(f"f{number}"))
 
 
-def _track(rng: Random, kind: FaultKind, open_s: Window, pace: Pace) -> list[Slot]:
-    """The faults of one kind. The first begins early, so that even a short run has one."""
-    deck = WeightedShuffle(kind.variants, rng)
+def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:
+    """Schedule the faults of one kind. The first starts early, so that even a short run has one."""
+    variants = WeightedShuffle(kind.variants, rng)
     slots: list[Slot] = []
-    at_s = open_s.begin_s + rng.uniform(0.0, min(pace.apart_s, open_s.seconds) / 2)
-    last_s = open_s.end_s - min(BRIEF[1] * pace.interval_s, open_s.seconds / 2)
+    at_s = window.begin_s + rng.uniform(0.0, min(pace.spacing_s, window.seconds) / 2)
+    last_s = window.end_s - min(BRIEF[1] * pace.interval_s, window.seconds / 2)
     while at_s <= last_s:
-        variant = deck.deal()
+        variant = variants.next()
         end_s = at_s + pace.interval_s * _duration(rng, kind.variants[variant])
-        slots.append(Slot(at_s, min(end_s, open_s.end_s), kind.name, variant))
-        at_s += pace.apart_s * rng.uniform(0.5, 1.5)
+        slots.append(Slot(at_s, min(end_s, window.end_s), kind.name, variant))
+        at_s += pace.spacing_s * rng.uniform(0.5, 1.5)
     return slots
 
 
-def _swizzled(rng: Random, kind: FaultKind, open_s: Window, pace: Pace) -> list[Slot]:
-    """The faults of one kind, in groups. A kind that cannot hit a single node or link is not grouped."""
-    single = {name: variant for name, variant in kind.variants.items() if hits_one(name)}
+def _swizzled_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:
+    """Schedule the faults of one kind in groups, if it has variants with a single target."""
+    single = {name: variant for name, variant in kind.variants.items() if has_single_target(name)}
     if not single:
-        return _track(rng, kind, open_s, pace)
-    deck = WeightedShuffle(single, rng)
+        return _random_track(rng, kind, window, pace)
+    variants = WeightedShuffle(single, rng)
     slots: list[Slot] = []
-    at_s = open_s.begin_s + rng.uniform(0.0, min(pace.apart_s, open_s.seconds) / 2)
-    last_s = open_s.end_s - min(pace.interval_s, open_s.seconds / 2)
+    at_s = window.begin_s + rng.uniform(0.0, min(pace.spacing_s, window.seconds) / 2)
+    last_s = window.end_s - min(pace.interval_s, window.seconds / 2)
     while at_s <= last_s:
-        group = _group(rng, kind.name, [deck.deal() for _ in range(rng.randint(*GROUP))], at_s, pace.interval_s)
+        group = _swizzled_group(
+            rng, kind.name, [variants.next() for _ in range(rng.randint(*GROUP_SIZE))], at_s, pace.interval_s
+        )
         slots += [
-            replace(slot, begin_s=min(slot.begin_s, open_s.end_s), end_s=min(slot.end_s, open_s.end_s))
+            replace(slot, begin_s=min(slot.begin_s, window.end_s), end_s=min(slot.end_s, window.end_s))
             for slot in group
         ]
         at_s = max(slot.end_s for slot in group) + pace.interval_s * (rng.uniform(0.2, 0.8) + pace.rarity - 1)
     return slots
 
 
-def _group(rng: Random, kind: str, variants: Sequence[str], at_s: float, interval_s: float) -> list[Slot]:
-    """Faults that begin one after another, and end one after another in a different order."""
-    begins_s = _staggered(rng, at_s, len(variants), interval_s)
-    ends_s = _staggered(rng, begins_s[-1] + interval_s * rng.uniform(*SHORT), len(variants), interval_s)
+def _swizzled_group(rng: Random, kind: str, variants: Sequence[str], at_s: float, interval_s: float) -> list[Slot]:
+    """Schedule faults that begin one after another and end in a different order."""
+    begins_s = _staggered_times(rng, at_s, len(variants), interval_s)
+    ends_s = _staggered_times(rng, begins_s[-1] + interval_s * rng.uniform(*SHORT), len(variants), interval_s)
     order = rng.sample(range(len(variants)), len(variants))
     if order == sorted(order):
         order.reverse()
-    return [Slot(begins_s[place], ends_s[order[place]], kind, variant) for place, variant in enumerate(variants)]
+    return [Slot(begins_s[index], ends_s[order[index]], kind, variant) for index, variant in enumerate(variants)]
 
 
-def _staggered(rng: Random, at_s: float, count: int, interval_s: float) -> list[float]:
-    """This many times, from this one on."""
+def _staggered_times(rng: Random, at_s: float, count: int, interval_s: float) -> list[float]:
     return list(accumulate((interval_s * rng.uniform(*STAGGER) for _ in range(count - 1)), initial=at_s))
 
 
 def _duration(rng: Random, variant: Variant) -> float:
-    """In intervals."""
+    """Return a random duration, in intervals."""
     if variant.brief:
         return rng.uniform(*BRIEF)
-    return rng.uniform(*(LONG if variant.long or rng.random() < LONG_SHARE else SHORT))
+    return rng.uniform(*(LONG if variant.long or rng.random() < LONG_PROBABILITY else SHORT))

@@ -1,4 +1,4 @@
-"""Passes a schedule's commands to the nemesis at their times."""
+"""Sends a schedule's commands to the nemesis at their times."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ NANOSECONDS: Final = 1_000_000_000
 
 
 async def play_schedule(world: World, schedule: Iterable[ScheduledCommand], put: Callable[[Command], object]) -> None:
-    """Puts each command into the queue at its time, counted from now. `schedule` is sorted by time."""
-    began = world.now()
-    for timed in schedule:
-        ahead_s = timed.at_s - (world.now() - began) / NANOSECONDS
-        if ahead_s > 0:
-            await world.sleep(ahead_s)
-        put(timed.command)
+    """Call `put` with each command at its time, counted from now. `schedule` must be sorted by time."""
+    start_ns = world.now()
+    for scheduled in schedule:
+        wait_s = scheduled.at_s - (world.now() - start_ns) / NANOSECONDS
+        if wait_s > 0:
+            await world.sleep(wait_s)
+        put(scheduled.command)

@@ -1,4 +1,4 @@
-"""What schedules are made of before they become commands."""
+"""The time spans from which fault schedules are built."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Slot:
-    """One fault of a schedule: begin and end in seconds."""
+    """One scheduled fault."""
 
     begin_s: float
     end_s: float
@@ -17,7 +17,7 @@ class Slot:
 
 @dataclass(frozen=True)
 class Window:
-    """The part of a run in which there may be faults."""
+    """The part of a run in which faults may be active."""
 
     begin_s: float
     end_s: float

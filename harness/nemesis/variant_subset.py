@@ -1,4 +1,4 @@
-"""Kinds of fault reduced to some of their variants: the drawn ones, or those that a place can do."""
+"""Restricts a kind of fault to some of its variants, such as those that a backend supports."""
 
 from __future__ import annotations
 
@@ -13,8 +13,6 @@ from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, Injection, V
 
 @dataclass(frozen=True)
 class VariantSubset:
-    """A kind of fault with only some of its variants."""
-
     kind: FaultKind
     names: tuple[str, ...]
 
@@ -32,8 +30,8 @@ class VariantSubset:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        every = self.kind.variants
-        return {name: every[name] for name in self.names}
+        variants = self.kind.variants
+        return {name: variants[name] for name in self.names}
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
         return self.kind.plan(variant, view, rng)
@@ -46,7 +44,7 @@ class VariantSubset:
 
 
 def restrict_variants(kinds: Mapping[str, FaultKind], shapes: Mapping[str, tuple[str, ...]]) -> dict[str, FaultKind]:
-    """The same kinds. Those that `shapes` names keep only the variants that begin with one of these words."""
+    """Restrict each kind in `shapes` to the variants that start with one of its prefixes."""
     return {
         name: VariantSubset(kind, tuple(each for each in kind.variants if each.startswith(shapes[name])))
         if name in shapes

@@ -1,8 +1,7 @@
-"""Decks: chance without bad luck.
+"""Weighted sampling without replacement.
 
-Independent draws leave a variant out of a run surprisingly often: a variant of weight 1 in 10 is missing from every
-third run of ten faults. A deck holds each variant as many times as its weight, is dealt to the end, and only then
-shuffled again: over a run every variant comes as often as it should.
+Independent samples omit variants surprisingly often: one with a tenth of the weight is missing from every third run of
+ten faults. Here each variant appears as many times as its weight, and the list is reshuffled only when it is used up.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from raftstorm.harness.nemesis.fault import Variant
 
 class WeightedShuffle:
     def __init__(self, variants: Mapping[str, Variant], rng: Random) -> None:
-        self._cards = [name for name, variant in variants.items() for _ in range(variant.weight)]
+        self._population = [name for name, variant in variants.items() for _ in range(variant.weight)]
         self._rng = rng
-        self._left: list[str] = []
+        self._remaining: list[str] = []
 
-    def deal(self) -> str:
-        if not self._left:
-            self._left = self._rng.sample(self._cards, len(self._cards))
-        return self._left.pop()
+    def next(self) -> str:
+        if not self._remaining:
+            self._remaining = self._rng.sample(self._population, len(self._population))
+        return self._remaining.pop()

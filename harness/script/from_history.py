@@ -16,7 +16,7 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
-from raftstorm.harness.nemesis.details import WAITING
+from raftstorm.harness.nemesis.details import DELAYED_DETAILS
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.script.timeline import Script, ScriptedFault, TimedCommand
 
@@ -50,7 +50,7 @@ def script_from_history(
             fault = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
             start_ns = requested_ns.get(event.fault, event.time)
             exact = (requests or {}).get(fault) or _details(event, roles(start_ns) if by_role(fault) else {})
-            at_ns = max(start_ns, begins_ns) if start_at_request or WAITING & exact.keys() else event.time
+            at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else event.time
             until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), event.time + 1)
             at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
             note = f"{event.fault} {event.value.get('variant', '')}".strip()

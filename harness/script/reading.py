@@ -15,7 +15,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES, READ_ONLY, Invocation
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
-from raftstorm.harness.nemesis.commands import MOST_LOAD, Begin, Load, Note, check_command
+from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, check_command
 from raftstorm.harness.nemesis.details import check_names
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.script.format import check_format
@@ -180,7 +180,7 @@ def _load(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedC
     with _errors_at(heading):
         check_names(table, ("at", "per_second"), "a load")
         rate = table.get("per_second")
-        if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MOST_LOAD):
+        if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MAX_LOAD):
             raise BadInput(f"'per_second' takes operations a second, 0 for none, or \"{MAX}\", not {rate!r}")
         return TimedCommand(_start_time(table, bounds), Load(None if isinstance(rate, str) else rate))
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.disk import HARMS
+from raftstorm.harness.nemesis.disk import CORRUPTIONS
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.membership import HAND_OVER
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
@@ -54,6 +54,6 @@ def restrict_faults(plan: Plan, features: Set[str]) -> Plan:
 def _is_supported(kind: str, variant: str, features: Set[str]) -> bool:
     if kind == "membership":
         return ("transfer" if variant == HAND_OVER else "membership") in features
-    if kind == "replace" or (kind == "disk" and variant.startswith(HARMS)):
+    if kind == "replace" or (kind == "disk" and variant.startswith(CORRUPTIONS)):
         return APPLICATION in features
     return True

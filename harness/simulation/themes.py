@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final
 
-from raftstorm.harness.nemesis.coincidences import Companion, Occasion
+from raftstorm.harness.nemesis.coincidences import Companion, Trigger
 from raftstorm.harness.nemesis.fault import FaultKind
 
 ELECTION_TIMEOUTS_S: Final = (0.15, 0.3, 0.5)
@@ -25,7 +25,7 @@ class Theme:
     """The multiplier for the mean time between two faults of one kind."""
     election_timeout_s: float | None = None
     """A fixed election timeout, or None for a random one."""
-    occasions: tuple[Occasion, ...] = ()
+    occasions: tuple[Trigger, ...] = ()
     """Extra combinations of simultaneous faults."""
 
 
@@ -71,7 +71,7 @@ IN_VAIN: Final = Theme(
     interval_factor=0.8,
     election_timeout_s=min(ELECTION_TIMEOUTS_S),
     occasions=(
-        Occasion(
+        Trigger(
             "membership",
             ("minority",),
             share=1.0,

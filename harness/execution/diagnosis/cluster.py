@@ -12,7 +12,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.operations import check_operations
-from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, hits_one
+from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, has_single_target
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.limitations import find_limitations
@@ -106,7 +106,7 @@ class _Diagnosis:
 
     async def _try_fault(self, kind: FaultKind) -> tuple[bool | None, str]:
         """Inject and heal the first variant that hits a single node or link, if there is one."""
-        variant = min(kind.variants, key=lambda name: not hits_one(name))
+        variant = min(kind.variants, key=lambda name: not has_single_target(name))
         view = ClusterView(tuple(self.nodes), self._serving_node())
         try:
             injection = kind.plan(variant, view, self.world.random(kind.name))

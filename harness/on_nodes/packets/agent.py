@@ -78,7 +78,7 @@ class Holder:
         """Replace the impairments, release packets that are no longer affected, and return each peer's counters."""
         by_source = {socket.inet_aton(source): Impairment(**fields) for source, fields in impairments.items()}
         for source, impairment in by_source.items():
-            self._channels.setdefault(source, Channel(self._rng)).hindrance = impairment
+            self._channels.setdefault(source, Channel(self._rng)).impairment = impairment
         counts = {socket.inet_ntoa(source): channel.counts.as_dict() for source, channel in self._channels.items()}
         self._channels = {source: self._channels[source] for source in by_source}
         self._release_unimpaired(now_ns)
@@ -126,7 +126,7 @@ class Holder:
         self.release(now_ns)
 
     def _is_clogged(self, source: bytes) -> bool:
-        return source in self._channels and self._channels[source].hindrance.clogged
+        return source in self._channels and self._channels[source].impairment.clogged
 
 
 class Loopback:

@@ -43,7 +43,7 @@ class Channel:
     """Models the link from one peer."""
 
     def __init__(self, rng: Random) -> None:
-        self.hindrance = FREE
+        self.impairment = FREE
         self.counts = Counts()
         self._rng = rng
         self._last_ns = 0
@@ -53,7 +53,7 @@ class Channel:
 
     def fate(self, size: int, now_ns: int) -> list[Copy]:
         """Return zero, one or two deliveries for a packet of `size` bytes."""
-        impairment = self.hindrance
+        impairment = self.impairment
         self.counts.seen += 1
         if impairment.loss and self._happens(impairment.loss):
             self.counts.lost += 1
@@ -68,7 +68,7 @@ class Channel:
         return self._rng.random() < probability
 
     def _copy(self, size: int, now_ns: int) -> Copy | None:
-        impairment = self.hindrance
+        impairment = self.impairment
         carried_ns = self._carried(size, now_ns, impairment.bytes_per_s) if impairment.bytes_per_s else now_ns
         if carried_ns is None:
             self.counts.overflowed += 1
@@ -90,7 +90,7 @@ class Channel:
         return self._free_ns
 
     def _due(self, carried_ns: int) -> int:
-        impairment = self.hindrance
+        impairment = self.impairment
         delay_s = impairment.delay_s
         if impairment.jitter_s:
             delay_s += self._rng.uniform(-impairment.jitter_s, impairment.jitter_s)

@@ -41,7 +41,7 @@ class Train:
 
     def __init__(self, impairment: Impairment, link: Impairment | None = None) -> None:
         """Look for the given impairment. `link` is the link's total impairment, if other faults add to it."""
-        self.hindrance = impairment
+        self.impairment = impairment
         self.link = impairment if link is None else link
         self._sent: list[float] = []
         self._answers: dict[int, list[float]] = {}
@@ -50,12 +50,12 @@ class Train:
 
     @property
     def large(self) -> bool:
-        return bool(self.hindrance.bytes_per_s)
+        return bool(self.impairment.bytes_per_s)
 
     @property
     def length(self) -> int:
         """The number of pings per train."""
-        if self.hindrance == Impairment():
+        if self.impairment == Impairment():
             return CLEAN
         return LARGE_TRAIN if self.large else TRAIN
 
@@ -119,7 +119,7 @@ class Train:
 
     def shows(self, now_s: float) -> bool:
         """Return True once all expected effects have been observed."""
-        wanted, trips = self.hindrance, self.round_trips_s
+        wanted, trips = self.impairment, self.round_trips_s
         if wanted == Impairment():
             return self.clean
         if wanted.clogged:

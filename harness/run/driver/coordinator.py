@@ -22,7 +22,7 @@ from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.nemesis import Nemesis
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, turned
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, splice_schedules
 from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
@@ -229,7 +229,7 @@ class Coordinator:
         for number, fork in enumerate(self._experiment.forks, start=1):
             if fork.at_s > begins_s and fork.touches("nemesis"):
                 others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
-                commands = turned(commands, others, fork.at_s - begins_s, f"-{number}")
+                commands = splice_schedules(commands, others, fork.at_s - begins_s, f"-{number}")
         return commands
 
     def _random_schedule(self, rng: Random) -> list[ScheduledCommand]:
@@ -241,7 +241,7 @@ class Coordinator:
             rarity=self._experiment.rarity,
             shape=self._experiment.schedule_shape,
             load=self._experiment.rate if self._experiment.swarm else 0.0,
-            occasions=self._plan.occasions,
+            triggers=self._plan.occasions,
         )
 
     async def _wait_caught_up(self, seconds: float) -> None:

@@ -16,7 +16,7 @@ from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
-from raftstorm.harness.nemesis.commands import MOST_LOAD, Begin, Command, End, Load, Note, check_command
+from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
 from raftstorm.harness.nemesis.details import roles
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.run.driver.monitor import Monitor
@@ -415,7 +415,7 @@ def _rate(text: str) -> float:
         rate = float(text)
     except ValueError:
         rate = -1
-    if not 0 <= rate <= MOST_LOAD:
+    if not 0 <= rate <= MAX_LOAD:
         raise BadInput(f"load takes operations per second, 0 to pause, or max, not {text!r}.")
     return rate
 

@@ -14,7 +14,7 @@ import pytest
 from raftstorm.checkers.fault_coverage import coverage
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, link_sets, load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
-from raftstorm.harness.nemesis.membership import HandingOver
+from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm
 from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.system import Definite, Indefinite
@@ -77,7 +77,7 @@ def every_variant(kind: FaultKind) -> Check:
                     injection = kind.plan(variant, site.view, Random(number))
                     begun = await injection.begin(FAULT, site.able)
                 proven(begun)
-                if not isinstance(injection, HandingOver):
+                if not isinstance(injection, LeadershipTransfer):
                     denied(await means.verify_healed())
                 await site.sustain(injection)
                 proven(await injection.end(FAULT, site.able))

@@ -125,7 +125,7 @@ class Machine:
         before = self.agent or {}
         now = {address: before.get(address, Channel(self.site.rng)) for address in ways}
         for address, fields in ways.items():
-            now[address].hindrance = Impairment(**fields)
+            now[address].impairment = Impairment(**fields)
         self.agent = now or None
         counts = {address: channel.counts.as_dict() for address, channel in {**before, **now}.items()}
         kernel = dict.fromkeys(("tcp_checksum_errors", "icmp_checksum_errors"), self.checksum_errors)

@@ -109,7 +109,7 @@ def test_fault_is_removed_even_if_healing_is_unverified() -> None:
         assert "n1->n2 is not as before" in trouble(await packets.heal("f1"))
         proven(await packets.impair("f2", [THERE], HINDRANCES["duplicate"]))
         assert site["n2"].agent is not None
-        assert [channel.hindrance for channel in site["n2"].agent.values()] == [HINDRANCES["duplicate"]]
+        assert [channel.impairment for channel in site["n2"].agent.values()] == [HINDRANCES["duplicate"]]
         proven(await packets.heal("f1"))
         assert "n1->n2 is not as before" in trouble(await packets.heal("f2"))
         site.pinging_s = 0.0001
@@ -147,7 +147,7 @@ def test_faults_on_one_link_are_lifted_in_any_order(order: tuple[str, ...]) -> N
             ended = proven(await packets.heal(fault))
             assert bool(ended["links"]) == (not left), "a link that others hinder cannot show that it is free"
             agent = site["n2"].agent
-            now = agent[site["n1"].address].hindrance.as_dict() if agent else {}
+            now = agent[site["n1"].address].impairment.as_dict() if agent else {}
             expected = {name: value for each in left.values() for name, value in each.as_dict().items()}
             assert now == pytest.approx(expected)
         proven(await packets.verify_healed())

@@ -15,9 +15,9 @@ from raftstorm.harness.nemesis.details import EXACT
 from raftstorm.harness.nemesis.disk import FAULT as DISK
 from raftstorm.harness.nemesis.disk import FaultyDisks
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
-from raftstorm.harness.nemesis.limits import CPU, MEMORY, Exhausting, Starving
+from raftstorm.harness.nemesis.limits import CPU, MEMORY, CpuLimit, MemoryLimit
 from raftstorm.harness.nemesis.packets import FAULT as PACKETS
-from raftstorm.harness.nemesis.packets import Disturbance
+from raftstorm.harness.nemesis.packets import ImpairedLinks
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.power import Outage
@@ -80,17 +80,17 @@ def test_links_are_cut_one_way() -> None:
         (
             PACKETS,
             {"links": [["n1", "n2"], ["n2", "n1"]], "loss": 0.5},
-            Disturbance(frozenset({Link("n1", "n2"), Link("n2", "n1")}), Impairment(loss=0.5)),
+            ImpairedLinks(frozenset({Link("n1", "n2"), Link("n2", "n1")}), Impairment(loss=0.5)),
         ),
         (
             PACKETS,
             {"links": [["n1", "n2"]], "slow": 1, "slow_s": 2, "delay_s": 0.1, "duplicate": 0.25},
-            Disturbance(frozenset({Link("n1", "n2")}), Impairment(slow=1.0, slow_s=2.0, delay_s=0.1, duplicate=0.25)),
+            ImpairedLinks(frozenset({Link("n1", "n2")}), Impairment(slow=1.0, slow_s=2.0, delay_s=0.1, duplicate=0.25)),
         ),
         (
             PACKETS,
             {"links": [["n1", "n2"]], "clogged": True},
-            Disturbance(frozenset({Link("n1", "n2")}), Impairment(clogged=True)),
+            ImpairedLinks(frozenset({Link("n1", "n2")}), Impairment(clogged=True)),
         ),
         (POWER, {"nodes": ["n3", "n1"]}, Outage(("n1", "n3"))),
         (POWER, {"nodes": ["n3"], "after_effects": 0}, Outage(("n3",), 0)),
@@ -105,10 +105,10 @@ def test_links_are_cut_one_way() -> None:
         (
             DISK,
             {"nodes": ["n5"], "shape": "bit-flip", "file": "snapshot"},
-            FaultyDisks(("n5",), "bit-flip", stored=FileKind.SNAPSHOT),
+            FaultyDisks(("n5",), "bit-flip", file_kind=FileKind.SNAPSHOT),
         ),
-        (CPU, {"nodes": ["n4", "n1"], "share": 0.05}, Starving(("n1", "n4"), 0.05)),
-        (MEMORY, {"nodes": ["n4", "n1"]}, Exhausting(("n1", "n4"))),
+        (CPU, {"nodes": ["n4", "n1"], "share": 0.05}, CpuLimit(("n1", "n4"), 0.05)),
+        (MEMORY, {"nodes": ["n4", "n1"]}, MemoryLimit(("n1", "n4"))),
         (RESTART, {"nodes": ["n4", "n1"], "shape": "rolling"}, Rolling(("n4", "n1"))),
         (RESTART, {"nodes": ["n4", "n1"], "shape": "storm", "up_s": 1, "down_s": 0.1}, Storm(("n1", "n4"), 1.0, 0.1)),
     ],
@@ -136,17 +136,17 @@ def test_shapes_of_packets_power_and_disk_faults(kind: FaultKind, details: dict[
         (POWER, {"nodes": ["n1"], "after_effects": True}, "'after_effects' takes a whole number"),
         (POWER, {"nodes": []}, "'nodes' takes a list of nodes"),
         (DISK, {"nodes": ["n1"]}, "'shape' takes slow, full, write-fails, sync-fails, read-fails,"),
-        (DISK, {"nodes": ["n1"], "shape": "slow"}, "'sync_s' is for the shape slow"),
-        (DISK, {"nodes": ["n1"], "shape": "full", "sync_s": 1}, "'sync_s' is for the shape slow"),
+        (DISK, {"nodes": ["n1"], "shape": "slow"}, "'sync_s' is required for the shape slow"),
+        (DISK, {"nodes": ["n1"], "shape": "full", "sync_s": 1}, "'sync_s' is required for the shape slow"),
         (
             DISK,
             {"nodes": ["n1", "n2", "n3"], "shape": "bit-flip"},
-            "bit-flip can hit only fewer than half of all nodes",
+            "bit-flip must target fewer than half of all nodes",
         ),
         (
             DISK,
             {"nodes": ["n1", "n2", "n3"], "shape": "truncate"},
-            "truncate can hit only fewer than half of all nodes",
+            "truncate must target fewer than half of all nodes",
         ),
         (DISK, {"nodes": ["n1"], "shape": "bit-flip", "file": "wal"}, "'file' takes log or snapshot, not 'wal'"),
         (
@@ -160,7 +160,7 @@ def test_shapes_of_packets_power_and_disk_faults(kind: FaultKind, details: dict[
         (CPU, {"nodes": ["n1"], "share": 2}, "'share' takes a probability from 0 to 1"),
         (MEMORY, {"nodes": ["n1"], "share": 0.1}, "a memory fault has no 'share'"),
         (RESTART, {"nodes": ["n1"]}, "'shape' takes storm or rolling, and is missing"),
-        (RESTART, {"nodes": ["n1"], "shape": "rolling", "up_s": 1}, "'up_s' and 'down_s' are only for storms"),
+        (RESTART, {"nodes": ["n1"], "shape": "rolling", "up_s": 1}, "'up_s' and 'down_s' apply only to storms"),
         (RESTART, {"nodes": ["n1"], "shape": "storm", "up_s": 1}, "'down_s' takes seconds, not None"),
     ],
 )

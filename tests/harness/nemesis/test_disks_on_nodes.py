@@ -176,7 +176,7 @@ async def unreadable(site: Site) -> None:
 
 async def harmed(site: Site, harm: Corruption, file: FileKind) -> None:
     """A minority, so that the others go on writing."""
-    damage = FaultyDisks(("n3",), harm, stored=file)
+    damage = FaultyDisks(("n3",), harm, file_kind=file)
     begun = await begun_at_last(site, damage)
     for name, told in begun.items():
         assert told["starts"] is False, (told, await log_of(site, name))

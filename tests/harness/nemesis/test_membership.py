@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
-from raftstorm.harness.nemesis.membership import FAULT, HandingOver, Leaving
+from raftstorm.harness.nemesis.membership import FAULT, LeadershipTransfer, Removal
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
@@ -26,7 +26,7 @@ def test_somebody_stays_and_a_leader_hands_over_to_somebody_else(variant: str) -
     for seed in range(50):
         injection = FAULT.plan(variant, VIEW, Random(seed))
         assert set(injection.targets) < set(NODES)
-        if isinstance(injection, HandingOver):
+        if isinstance(injection, LeadershipTransfer):
             assert injection.to != "n2"
         if variant == "leader":
             assert injection.targets == ("n2",)
@@ -36,7 +36,7 @@ def test_where_servers_end_with_it_who_leaves_is_held() -> None:
     view = ClusterView(NODES, leader="n2", busy=frozenset({"n4"}), leavers_end=True)
     for seed in range(20):
         leaving = FAULT.plan("minority", view, Random(seed))
-        assert isinstance(leaving, Leaving)
+        assert isinstance(leaving, Removal)
         assert leaving.held == leaving.targets
         assert "n4" not in leaving.held
     with pytest.raises(NoTarget, match="n4 is held by another fault"):
@@ -52,7 +52,7 @@ def test_nobody_to_hand_over_and_nobody_to_stay() -> None:
 
 @pytest.mark.parametrize(
     ("details", "planned"),
-    [({"nodes": ["n3", "n1"]}, Leaving(("n1", "n3"))), ({"to": "n4"}, HandingOver("n4"))],
+    [({"nodes": ["n3", "n1"]}, Removal(("n1", "n3"))), ({"to": "n4"}, LeadershipTransfer("n4"))],
 )
 def test_exact(details: Mapping[str, Any], planned: Any) -> None:
     injection = FAULT.exact(details, VIEW)

@@ -16,7 +16,7 @@ from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.nemesis.clock import DRIFT_STEP_S, Jump
 from raftstorm.harness.nemesis.fault import Injection
 from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
-from raftstorm.harness.nemesis.membership import HandingOver
+from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.node.capabilities import Evidence
@@ -105,7 +105,7 @@ def test_membership(on_site: Callable[[Check], None]) -> None:
 async def membership(site: Site) -> None:
     for variant in MEMBERSHIP.variants:
         injection, begun, ended = await changed(site, variant)
-        if isinstance(injection, HandingOver):
+        if isinstance(injection, LeadershipTransfer):
             assert begun.details["leader"] == injection.to
         else:
             assert begun.details["members"] == [name for name in FOUR if name not in injection.targets]

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
-from raftstorm.harness.nemesis.clock import Drift, Jump, Strobe, magnitude
+from raftstorm.harness.nemesis.clock import Drift, Jump, Strobe, random_offset_s
 from raftstorm.harness.nemesis.disk import FAULT as DISK
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget, Variant
 from raftstorm.harness.nemesis.limits import CPU, MEMORY
@@ -20,10 +20,10 @@ from raftstorm.harness.nemesis.packets import FAULT as PACKETS
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.partition import Cut
 from raftstorm.harness.nemesis.power import FAULT as POWER
-from raftstorm.harness.nemesis.power import MOST_EFFECTS
+from raftstorm.harness.nemesis.power import MAX_EFFECTS
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.restart import FAULT as RESTART
-from raftstorm.harness.nemesis.targets import WEIGHTS, choose, majority
+from raftstorm.harness.nemesis.targets import WEIGHTS, choose_nodes, majority
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 
 FIVE = ("n1", "n2", "n3", "n4", "n5")
@@ -74,12 +74,12 @@ def plan_or_reason(kind: FaultKind, variant: str, view: ClusterView, seed: int) 
     [("one", {1}), ("minority", {1, 2}), ("leader", {1}), ("followers", {4}), ("majority", {3, 4}), ("all", {5})],
 )
 def test_sizes_of_targets_among_five(target: str, sizes: set[int]) -> None:
-    assert {len(choose(target, ClusterView(FIVE, "n2"), Random(seed))) for seed in range(100)} == sizes
+    assert {len(choose_nodes(target, ClusterView(FIVE, "n2"), Random(seed))) for seed in range(100)} == sizes
 
 
 @pytest.mark.parametrize("target", ["one", "minority", "majority"])
 def test_the_leader_is_hit_in_about_half_of_the_draws(target: str) -> None:
-    hits = Counter("n2" in choose(target, ClusterView(FIVE, "n2"), Random(seed)) for seed in range(400))
+    hits = Counter("n2" in choose_nodes(target, ClusterView(FIVE, "n2"), Random(seed)) for seed in range(400))
     assert 150 < hits[True] < 250
 
 
@@ -98,15 +98,15 @@ def test_the_leader_is_hit_in_about_half_of_the_draws(target: str) -> None:
 )
 def test_no_target(target: str, view: ClusterView, reason: str) -> None:
     with pytest.raises(NoTarget, match=reason):
-        choose(target, view, Random(0))
+        choose_nodes(target, view, Random(0))
 
 
 def test_followers_are_all_but_the_leader_that_can_be_hit() -> None:
-    assert choose("followers", ClusterView(FIVE, "n2", frozenset({"n4"})), Random(0)) == ("n1", "n3", "n5")
+    assert choose_nodes("followers", ClusterView(FIVE, "n2", frozenset({"n4"})), Random(0)) == ("n1", "n3", "n5")
 
 
 def test_all_takes_those_that_are_left() -> None:
-    assert choose("all", ClusterView(FIVE, None, frozenset({"n1", "n4"})), Random(0)) == ("n2", "n3", "n5")
+    assert choose_nodes("all", ClusterView(FIVE, None, frozenset({"n1", "n4"})), Random(0)) == ("n2", "n3", "n5")
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_shapes_of_clock_faults() -> None:
 
 
 def test_magnitudes_go_from_milliseconds_to_minutes() -> None:
-    drawn = sorted(magnitude(Random(seed)) for seed in range(500))
+    drawn = sorted(random_offset_s(Random(seed)) for seed in range(500))
     assert 0.005 <= drawn[0] < 0.05
     assert 60 < drawn[-1] <= 120
     assert 0.75 < sum(seconds > 1.0 for seconds in drawn) / len(drawn) < 0.95
@@ -169,7 +169,7 @@ def test_magnitudes_go_from_milliseconds_to_minutes() -> None:
 @given(st.dictionaries(st.text("abc", min_size=1), st.integers(1, 4), min_size=1), st.integers(1, 5), st.integers())
 def test_a_deck_deals_each_variant_as_often_as_its_weight(weights: dict[str, int], rounds: int, seed: int) -> None:
     deck = WeightedShuffle({name: Variant(weight) for name, weight in weights.items()}, Random(seed))
-    dealt = Counter(deck.deal() for _ in range(rounds * sum(weights.values())))
+    dealt = Counter(deck.next() for _ in range(rounds * sum(weights.values())))
     assert dealt == {name: rounds * weight for name, weight in weights.items()}
 
 
@@ -279,7 +279,7 @@ def test_only_a_quorum_s_links_that_are_all_clogged_are_brief() -> None:
 def test_power_fails_at_once_or_after_so_many_effects() -> None:
     view = ClusterView(FIVE, "n2")
     counts = {POWER.plan("at-work-one", view, Random(seed)).after_effects for seed in range(400)}
-    assert counts == set(range(MOST_EFFECTS + 1))
+    assert counts == set(range(MAX_EFFECTS + 1))
     for variant in POWER.variants:
         planned = POWER.plan(variant, view, Random(1))
         assert (planned.after_effects is not None) == variant.startswith("at-work")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftstorm.harness.nemesis.fault import ClusterView
-from raftstorm.harness.nemesis.quorum_recovery import LEADS_NS, QuorumRecovery
+from raftstorm.harness.nemesis.quorum_recovery import STABLE_LEADER_NS, QuorumRecovery
 
 FIVE = ("n1", "n2", "n3", "n4", "n5")
 WHOLE = ClusterView(FIVE, "n1")
@@ -24,7 +24,7 @@ def test_a_minority_may_be_taken_at_any_time() -> None:
 
 
 def test_it_ends_when_somebody_has_led_long_enough() -> None:
-    enough_s = LEADS_NS / SECOND
+    enough_s = STABLE_LEADER_NS / SECOND
     seen = [(0, THREE_DOWN), (1, TWO_DOWN), (1 + 0.9 * enough_s, WHOLE), (1 + enough_s, WHOLE), (9, NOBODY_LEADS)]
     assert needed(*seen) == [True, True, True, False, False]
 

@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault import ClusterView, NoTarget
-from raftstorm.harness.nemesis.reset import EVERY_S, FAULT, Resetting
+from raftstorm.harness.nemesis.reset import FAULT, INTERVAL_RANGE_S, ConnectionResets
 from raftstorm.harness.node.capabilities import Link
 
 NODES = ("n1", "n2", "n3")
@@ -25,7 +25,7 @@ def test_where_and_how_often(variant: str) -> None:
     planned = [FAULT.plan(variant, VIEW, Random(seed)) for seed in range(30)]
     assert {len(injection.links) for injection in planned} == LINKS[variant]
     for injection in planned:
-        assert EVERY_S[0] <= injection.every_s <= EVERY_S[1]
+        assert INTERVAL_RANGE_S[0] <= injection.every_s <= INTERVAL_RANGE_S[1]
         assert set(injection.targets) <= set(NODES)
 
 
@@ -36,7 +36,7 @@ def test_one_node_has_no_connections() -> None:
 
 def test_exact() -> None:
     injection = FAULT.exact({"links": [["n1", "n2"]], "every_s": 0.5}, VIEW)
-    assert injection == Resetting(frozenset({Link("n1", "n2")}), 0.5)
+    assert injection == ConnectionResets(frozenset({Link("n1", "n2")}), 0.5)
     value = {"targets": list(injection.targets), **injection.describe()}
     assert FAULT.exact(FAULT.details_of(value), VIEW) == injection
 

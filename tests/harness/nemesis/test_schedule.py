@@ -16,17 +16,17 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.commands import Begin, End, Load, check_command, load_kinds
-from raftstorm.harness.nemesis.fault import FaultKind, hits_one
+from raftstorm.harness.nemesis.fault import FaultKind, has_single_target
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.schedule import (
     SHAPES,
     SWIZZLED,
     ScheduledCommand,
+    fault_window,
     generate_schedule,
     rarity_of,
-    turned,
-    window,
+    splice_schedules,
 )
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.run.config.backends import LIMITED_VARIANTS
@@ -50,7 +50,7 @@ def ends(schedule: list[ScheduledCommand]) -> dict[str, float]:
 @given(st.integers(), kinds_asked, st.floats(1, 400), st.floats(0.5, 60))
 def test_every_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, interval_s: float) -> None:
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s)
-    begun, ended, open_s = begins(schedule), ends(schedule), window(limit_s)
+    begun, ended, open_s = begins(schedule), ends(schedule), fault_window(limit_s)
 
     assert [timed.at_s for timed in schedule] == sorted(timed.at_s for timed in schedule)
     assert begun.keys() == ended.keys()
@@ -148,7 +148,7 @@ def test_clients_do_as_usual_after_each_calm() -> None:
 def test_a_calm_is_kept_whole_where_another_schedule_goes_on() -> None:
     first, second = (generate_schedule(Random(seed), ALL, time_limit_s=60, load=60.0) for seed in (1, 2))
     for at_s in range(60):
-        loads = [timed for timed in turned(first, second, at_s, "-1") if isinstance(timed.command, Load)]
+        loads = [timed for timed in splice_schedules(first, second, at_s, "-1") if isinstance(timed.command, Load)]
         assert loads[-1].command == Load(60.0)
         assert [timed for timed in loads if timed.at_s < at_s] == [
             timed for timed in first if isinstance(timed.command, Load) and timed.at_s < at_s
@@ -197,13 +197,13 @@ def test_unknown_kinds_are_told_with_the_nearest_name() -> None:
 @given(st.integers(), kinds_asked, st.floats(1, 400), st.floats(0.5, 60))
 def test_every_swizzled_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, interval_s: float) -> None:
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s, shape=SWIZZLED)
-    begun, ended, open_s = begins(schedule), ends(schedule), window(limit_s)
+    begun, ended, open_s = begins(schedule), ends(schedule), fault_window(limit_s)
     assert begun.keys() == ended.keys()
     assert all(open_s.begin_s <= timed.at_s <= open_s.end_s for timed in schedule)
     assert {command.kind for _, command in begun.values()} == set(kinds)
     for fault, (at_s, command) in begun.items():
         assert at_s <= ended[fault]
-        assert hits_one(str(command.variant))
+        assert has_single_target(str(command.variant))
         check_command(command, kinds)
 
 

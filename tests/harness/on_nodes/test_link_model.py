@@ -18,7 +18,7 @@ PEER, OTHER = "10.0.0.1", "10.0.0.2"
 
 def way(**hindrance: Any) -> Channel:
     made = Channel(Random(1))
-    made.hindrance = Impairment(**hindrance)
+    made.impairment = Impairment(**hindrance)
     return made
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness import plugins
-from raftstorm.harness.nemesis.details import WAITING
+from raftstorm.harness.nemesis.details import DELAYED_DETAILS
 from raftstorm.results.store import find
 from tests.command import command
 
@@ -83,7 +83,9 @@ def test_faults_strike_at_the_same_times_and_targets(seed: str) -> None:
     assert [strike[:3] for strike in other] == [strike[:3] for strike in one]
     for strike, again in zip(one, other, strict=True):
         # Power that fails after so many effects: clients do other things, so effects come at other times.
-        assert again.at == strike.at or (WAITING & strike.details.keys() and abs(again.at - strike.at) < 0.5 * NS)
+        assert again.at == strike.at or (
+            DELAYED_DETAILS & strike.details.keys() and abs(again.at - strike.at) < 0.5 * NS
+        )
         # What is kept going ends between two of its steps; and what was over at once lasts a nanosecond in a script.
         assert abs(again.until - strike.until) <= max(1, strike.details.get("period_s", 0) * NS)
     assert (find(RESULTS, "second").path / "schedule.toml").exists()

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness.nemesis.commands import Begin, End
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, turned
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
 from raftstorm.harness.world.streams import Fork, parse_fork
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -94,6 +94,6 @@ def test_a_schedule_turns_into_another_one() -> None:
     """What has begun ends as it would have; of the other one comes what begins later."""
     first = spans(("f1", 1, 2), ("f2", 4, 8), ("f3", 6, 7))
     second = spans(("f1", 2, 9), ("f2", 5, 6))
-    assert turned(first, second, 5.0, "-1") == sorted(
+    assert splice_schedules(first, second, 5.0, "-1") == sorted(
         spans(("f1", 1, 2), ("f2", 4, 8), ("f2-1", 5, 6)), key=lambda timed: timed.at_s
     )
