@@ -129,7 +129,7 @@ GOOD = fault('kind = "kill"\nnodes = ["n1"]')
         (fault('kind = "clock"\nnodes = ["n1"]\noffset_s = true'), "'offset_s' takes seconds, not True."),
         (fault('kind = "clock"\nnodes = ["n1"]\nstep_s = 1\nperiod_s = -1'), "'period_s' takes seconds above 0"),
         (fault('kind = "partition"\nnodes = ["n1"]'), "a partition has no 'nodes': there are: groups, links."),
-        (fault('kind = "partition"\ngroups = [["n1", "n2", "n3"]]'), "one of the 'groups' has every node"),
+        (fault('kind = "partition"\ngroups = [["n1", "n2", "n3"]]'), "a group in 'groups' contains every node"),
         (fault('kind = "partition"\ngroups = [["n1"], ["n1", "n2"]]'), "a node is in two 'groups'."),
         (fault('kind = "partition"\ngroups = ["n1", "n2"]'), "'groups' takes a list of nodes"),
         (fault('kind = "partition"\nlinks = [["n1", "n2", "n3"]]'), "each of the 'links' takes two nodes"),
