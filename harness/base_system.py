@@ -29,7 +29,7 @@ class BaseSystem(ABC):
 
     @abstractmethod
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
-        """Copy the server's files to every node, for example with `bring`."""
+        """Copy the server's files to every node, for example with `upload_code`."""
 
     @abstractmethod
     async def start(self, node: Node) -> int:
@@ -48,7 +48,7 @@ class BaseSystem(ABC):
             return await unavailable(world, node, str(error))
         return Status(id=node.name, role=READY)
 
-    async def bring(self, node: Node, files: Mapping[str, bytes]) -> None:
+    async def upload_code(self, node: Node, files: Mapping[str, bytes]) -> None:
         """Upload files to the node's code directory, where the server starts. Raises ControlError."""
         code = node.layout.code.lstrip("/")
         archive = pack({f"{code}/{path}": content for path, content in files.items()})

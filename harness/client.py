@@ -56,8 +56,10 @@ def keys_of(f: str, key: str | None, value: Any) -> Sequence[str]:
 
 
 class Client(Protocol):
-    """One process's client. The interpreter calls `invoke` for one invocation at a time, closes the client when an
-    outcome is info, and opens a new one for the process that takes over."""
+    """The client of one process, which performs one invocation at a time.
+
+    After an `info` outcome, the interpreter closes it and creates a new one for the successor process.
+    """
 
     async def invoke(self, invocation: Invocation) -> Completion: ...
 

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 
 class RaftstormError(Exception):
-    """`str(error)` is one clear sentence that says what is wrong and what to do."""
+    """`str(error)` is one sentence that states the problem and its remedy."""
 
 
 class BadInput(RaftstormError):
@@ -37,16 +37,16 @@ class ControlError(CannotRun):
 class ServerEnded(ControlError):
     """A server exited right after it was started. `last_line` is the last line of its output."""
 
-    def __init__(self, node: str, said: str) -> None:
-        lines = said.strip().splitlines()
+    def __init__(self, node: str, output: str) -> None:
+        lines = output.strip().splitlines()
         self.last_line = lines[-1].strip() if lines else ""
         super().__init__(f"Node {node} ended as soon as it was started: {' / '.join(lines) or 'it printed nothing'}")
 
 
 class HealFailed(RaftstormError):
-    """Faults were still in effect at the deadline. Each entry of `troubles` names a node or fault."""
+    """Faults were still in effect at the deadline. Each entry of `problems` names a node or fault."""
 
-    def __init__(self, troubles: Sequence[str], deadline_s: float) -> None:
-        self.troubles = tuple(troubles)
-        summary = "; ".join(trouble.rstrip(".") for trouble in troubles)
+    def __init__(self, problems: Sequence[str], deadline_s: float) -> None:
+        self.problems = tuple(problems)
+        summary = "; ".join(problem.rstrip(".") for problem in problems)
         super().__init__(f"The cluster could not be healed within {deadline_s:g} s: {summary}.")

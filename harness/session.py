@@ -133,7 +133,7 @@ class Watches(Protocol):
         """Return all writes under `prefix`, from the first to the most recent."""
 
 
-class Number(msgspec.Struct, frozen=True, gc=False):
+class CommandId(msgspec.Struct, frozen=True, gc=False):
     """Identifies a command across retries. `opened` is the log index at which its session started."""
 
     session: str
@@ -145,30 +145,30 @@ class Number(msgspec.Struct, frozen=True, gc=False):
 class Retries(Protocol):
     """Deduplicated commands: of all commands with the same id, from any session, only one takes effect."""
 
-    async def next_number(self, session: str | None = None) -> Number:
+    async def next_number(self, session: str | None = None) -> CommandId:
         """Allocate a command id without sending the command. Raises Definite.
 
         With `session`, return the first id of that separate session, which later commands cannot make stale.
         """
 
-    def numbered(self, number: Number) -> Any:
+    def numbered(self, number: CommandId) -> Any:
         """Return a view of this session that sends its command with the given id."""
 
 
 _DESCRIPTIONS: Final[dict[type, str]] = {
-    Registers: "keys with values",
+    Registers: "registers",
     Sets: "sets",
     Counters: "counters",
     Queues: "queues",
-    Streams: "streams of messages",
+    Streams: "message streams",
     Locks: "locks",
-    Leases: "locks that expire",
-    KeptLocks: "locks that are kept alive",
+    Leases: "expiring locks",
+    KeptLocks: "renewable locks",
     Ids: "unique ids",
     Transactions: "transactions",
-    Claims: "names that are claimed once",
+    Claims: "unique name claims",
     Watches: "watches",
-    Retries: "commands that can be sent again",
+    Retries: "deduplicated retries",
 }
 _BASIC_WORKLOADS: Final[dict[type, str]] = {
     Registers: "register",
@@ -183,7 +183,7 @@ _BASIC_WORKLOADS: Final[dict[type, str]] = {
 }
 
 
-def offers(system: System, capability: type) -> bool:
+def supports(system: System, capability: type) -> bool:
     """Return whether the system's session class has all methods of a protocol."""
     session = getattr(system, "session_class", None) or get_type_hints(type(system).connect).get("return", KeyValue)
     return isinstance(session, type) and issubclass(session, capability)
@@ -191,27 +191,27 @@ def offers(system: System, capability: type) -> bool:
 
 def supported_workloads(system: System, read_mode: str | None = None, *, every_type: bool = False) -> list[str]:
     """Choose default workloads: the register ones if possible, otherwise (or with `every_type`) one per data type."""
-    names = [name for protocol, name in _BASIC_WORKLOADS.items() if offers(system, protocol)]
+    names = [name for protocol, name in _BASIC_WORKLOADS.items() if supports(system, protocol)]
     if "register" not in names:
         return names
     follower_reads = ["follower-reads"] if (read_mode or "sequential") in system.read_modes else []
     return ["register", *follower_reads, *(names[1:] if every_type else [])]
 
 
-def lacking(system: System) -> Mapping[str, str]:
+def unsupported_capabilities(system: System) -> Mapping[str, str]:
     """Return the capabilities that a system does not support, each with the reason."""
-    members = {} if isinstance(system, ChangesMembers) else {"membership": "it offers no way to change its membership"}
+    membership = {} if isinstance(system, ChangesMembers) else {"membership": "it does not support membership changes"}
     replacements = (
         {}
-        if not members and isinstance(system, ReplacesNodes)
-        else {"replacements": "it offers no way to replace a lost node"}
+        if not membership and isinstance(system, ReplacesNodes)
+        else {"replacements": "it does not support replacing a node"}
     )
-    return {**members, **replacements, **system.lacks}
+    return {**membership, **replacements, **system.lacks}
 
 
-def among_all(workload: Workload, system: System) -> bool:
+def included_in_all(workload: Workload, system: System) -> bool:
     """Return whether `--workload all` includes this workload for the system."""
-    supported = all(offers(system, need) for need in getattr(workload, "needs", ()))
+    supported = all(supports(system, need) for need in getattr(workload, "needs", ()))
     return supported and not getattr(workload, "by_name", False)
 
 
@@ -222,13 +222,13 @@ def check(workloads: Sequence[Workload], system: System, read_mode: str | None =
         if mode not in system.read_modes:
             raise BadInput(
                 f"The workload {workload.name} cannot run on the system {system.name} with {mode} reads: "
-                f"it has {', '.join(system.read_modes)} ones."
+                f"it supports {', '.join(system.read_modes)} reads."
             )
-        missing = [_describe(need) for need in getattr(workload, "needs", ()) if not offers(system, need)]
+        missing = [_describe(need) for need in getattr(workload, "needs", ()) if not supports(system, need)]
         if missing:
             raise BadInput(
                 f"The workload {workload.name} cannot run on the system {system.name}: it needs {', '.join(missing)}, "
-                "which its sessions do not offer."
+                "which its sessions do not support."
             )
 
 

@@ -99,7 +99,7 @@ class KeyValue(Session, Registers, Protocol):
 
 
 @runtime_checkable
-class Demanding(Protocol):
+class HasPrerequisites(Protocol):
     """A system with prerequisites that SSH hosts or the local machine may be missing."""
 
     def demands(self) -> Mapping[str, str]:
@@ -174,14 +174,14 @@ class System(Protocol):
 
 
 @runtime_checkable
-class TellsVersion(Protocol):
+class ReportsVersion(Protocol):
     """A system whose servers report their version, which each run records."""
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         """Return the server's version, or None if it does not respond in time."""
 
 
-class Held(msgspec.Struct, frozen=True, omit_defaults=True):
+class ReplicaSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     """A summary of one node's replicated state after it has applied the log up to `applied`."""
 
     applied: int
@@ -193,10 +193,10 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 @runtime_checkable
-class TellsState(Protocol):
+class ReportsState(Protocol):
     """A system whose nodes can be compared with each other."""
 
-    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
+    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         """Return one summary per replicated log, or None if the node is unresponsive or still applying entries."""
 
 

@@ -15,13 +15,13 @@ from raftstorm.checkers.text_encoding import NotText, text_of
 from raftstorm.harness.errors import BadInput
 
 MB: Final = 1_000_000
-MOST_MB: Final = 1
+MAX_MB: Final = 1
 """The default size limit of a file."""
-MOST_PARTS: Final = 16
+MAX_KEY_PARTS: Final = 16
 """The limit on the parts of a dotted key. The parser's memory use is quadratic in their number."""
 _PART: Final = r"""(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')"""
 _TOKEN: Final = re.compile(
-    rf"""(?P<deep>(?:{_PART}[ \t]*+\.[ \t]*+){{{MOST_PARTS}}})
+    rf"""(?P<deep>(?:{_PART}[ \t]*+\.[ \t]*+){{{MAX_KEY_PARTS}}})
        | \"\"\"(?:[^\\]|\\.)*?\"\"\" | '''.*?''' | {_PART} | \#[^\n]*+""",
     re.VERBOSE | re.DOTALL,
 )
@@ -53,9 +53,12 @@ class TomlFile:
             raise BadInput(f"{self} is invalid: write [[{name}]], with two brackets, above each {name}.")
         return value
 
-    def places(self, name: str) -> list[str]:
-        """Where each [[name]] table is, for error messages. The TOML parser does not report lines, so headers are
-        counted. If there are more or fewer than tables (which may be written inline), no lines are given."""
+    def table_locations(self, name: str) -> list[str]:
+        """Describe the position of each [[name]] table for error messages.
+
+        The TOML parser does not report lines, so headers are counted instead. Lines are omitted if that count is off,
+        as with inline tables.
+        """
         header = re.compile(rf"^[ \t]*\[\[[ \t]*{re.escape(name)}[ \t]*\]\]", re.MULTILINE)
         lines = [self.text.count("\n", 0, match.start()) + 1 for match in header.finditer(self.text)]
         count = len(self.tables(name))
@@ -64,46 +67,46 @@ class TomlFile:
             f"[[{name}]] {number}" + (f" (line {line})" if line else "") for number, line in enumerate(known, start=1)
         ]
 
-    def place_of(self, header: str, number: int, words: Sequence[str]) -> str:
-        """Return " (line N)" for the first of `words` in the `number`-th table with this header.
+    def line_suffix(self, header: str, number: int, keys: Sequence[str]) -> str:
+        """Return " (line N)" for the first of `keys` in the `number`-th table with this header.
 
         An empty header means the top level. Falls back to the table's own line, or to "" if the table is not found.
         """
-        begins = [match.start() for match in re.finditer(r"^[ \t]*\[.*$", self.text, re.MULTILINE)] + [len(self.text)]
-        own = [at for at in begins[:-1] if self.text[at:].lstrip(" \t").startswith(header)] if header else [0]
-        if number >= len(own):
+        headers = [match.start() for match in re.finditer(r"^[ \t]*\[.*$", self.text, re.MULTILINE)] + [len(self.text)]
+        matching = [at for at in headers[:-1] if self.text[at:].lstrip(" \t").startswith(header)] if header else [0]
+        if number >= len(matching):
             return ""
-        begin, end = own[number], next(at for at in begins if at > own[number] or not header)
-        found = [self.text.find(word, begin, end) for word in words]
+        begin, end = matching[number], next(at for at in headers if at > matching[number] or not header)
+        found = [self.text.find(word, begin, end) for word in keys]
         return f" (line {self.text.count(chr(10), 0, next((at for at in found if at >= 0), begin)) + 1})"
 
-    def error(self, place: str, why: str) -> BadInput:
+    def error(self, location: str, reason: str) -> BadInput:
         """Build the error for one location in the file."""
-        return BadInput(f"{self} is invalid at {place}: {why[0].lower()}{ended(why[1:])}")
+        return BadInput(f"{self} is invalid at {location}: {reason[0].lower()}{with_final_period(reason[1:])}")
 
     def __str__(self) -> str:
         return f"{self.what} {self.path}"
 
 
-def read_toml(what: str, path: str, most_mb: int = MOST_MB) -> TomlFile:
+def read_toml(what: str, path: str, max_mb: int = MAX_MB) -> TomlFile:
     """Read and parse a file. `what` describes it in errors, as in "The schedule". Raises BadInput."""
     try:
-        text = _normalize_newlines(text_of(_read_limited(Path(path), most_mb)))
+        text = _normalize_newlines(text_of(_read_limited(Path(path), max_mb)))
         if deep := next((match for match in _TOKEN.finditer(text) if match["deep"]), None):
             line = text.count("\n", 0, deep.start()) + 1
-            raise BadInput(f"{what} {path} has a key of more than {MOST_PARTS} parts at line {line}.")
+            raise BadInput(f"{what} {path} has a key of more than {MAX_KEY_PARTS} parts at line {line}.")
         return TomlFile(what, path, text, tomllib.loads(text))
     except OSError as error:
         raise BadInput(f"{what} {path} cannot be read: {error.strerror}.") from error
     except _TooLong as error:
-        raise BadInput(f"{what} {path} is longer than {most_mb} MB.") from error
+        raise BadInput(f"{what} {path} is longer than {max_mb} MB.") from error
     except NotText as error:
         raise BadInput(f"{what} {path} cannot be read at line {error.line}: {error.why}.") from error
     except RecursionError:
-        raise BadInput(f"{what} {path} has too many brackets inside each other.") from None
+        raise BadInput(f"{what} {path} is nested too deeply.") from None
     except tomllib.TOMLDecodeError as error:
         raise BadInput(f"{what} {path} is not TOML: {_add_hint(str(error))}.") from error
-    except ValueError as error:  # more digits than Python takes
+    except ValueError as error:  # exceeds Python's limit on integer digits
         raise BadInput(f"{what} {path} has a number of more than {sys.get_int_max_str_digits()} digits.") from error
 
 
@@ -127,15 +130,15 @@ class _TooLong(Exception):
     pass
 
 
-def _read_limited(path: Path, most_mb: int) -> bytes:
-    """Reads no more than is allowed: the path may name a device, or a pipe that never ends."""
+def _read_limited(path: Path, max_mb: int) -> bytes:
+    """Stop at the size limit, since the path may be a device or an endless pipe."""
     with path.open("rb") as file:
-        data = file.read(most_mb * MB + 1)
-    if len(data) > most_mb * MB:
+        data = file.read(max_mb * MB + 1)
+    if len(data) > max_mb * MB:
         raise _TooLong
     return data
 
 
-def ended(sentence: str) -> str:
+def with_final_period(sentence: str) -> str:
     """Add a full stop unless the sentence already ends with punctuation."""
     return sentence if sentence.endswith((".", "?")) else f"{sentence}."

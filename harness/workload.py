@@ -43,8 +43,10 @@ class WorkloadOptions:
 
 
 class Workload(Protocol):
-    """A workload. It may also define `needs` (the session protocols it uses), `reads` (its default read mode) and
-    `by_name` (True to exclude it from `--workload all`).
+    """The operations and checkers of one test.
+
+    It may also define `needs` (the session protocols that it uses), `reads` (its default read mode) and `by_name` (True
+    to exclude it from `--workload all`).
     """
 
     @property
@@ -59,7 +61,7 @@ class Workload(Protocol):
         """Return the final reads, which run after healing. `keys` has the keys of all workloads, oldest first."""
 
     def owns(self, operation: Operation) -> bool:
-        """Whether an operation of a mixed history belongs to this workload (by its key)."""
+        """Return True if an operation's key belongs to this workload."""
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
         """Return the checkers, which see only this workload's operations."""

@@ -20,7 +20,7 @@ from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.harness.client import ClientFactory, Invocation
 from raftstorm.harness.generator import PENDING, Context, Dice, Generator, Source, Step, fill
 from raftstorm.harness.node import Node
-from raftstorm.harness.session import Number, Retries, Transactions
+from raftstorm.harness.session import CommandId, Retries, Transactions
 from raftstorm.harness.system import Answer, Indefinite, Refused, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
@@ -75,7 +75,7 @@ class Calls:
     """Sends requests and remembers their ids, so that any process in the run can retry them."""
 
     def __init__(self) -> None:
-        self._numbers: dict[tuple[str | None, int], Number] = {}
+        self._numbers: dict[tuple[str | None, int], CommandId] = {}
 
     async def call(self, session: Any, invocation: Invocation, min_index: int) -> Answer:
         if invocation.f == "read":

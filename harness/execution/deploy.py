@@ -25,7 +25,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.limitations import find_limitations, skipped_faults
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Display, Progress
-from raftstorm.harness.system import Demanding, System, traits
+from raftstorm.harness.system import HasPrerequisites, System, traits
 
 if TYPE_CHECKING:
     from docker import DockerClient
@@ -177,7 +177,7 @@ def _declared_ports(experiment: Experiment) -> DeclaredPorts:
 
 def _prerequisites(experiment: Experiment) -> dict[str, str]:
     system = plugins.load("system", experiment.system)
-    demands = system.demands() if isinstance(system, Demanding) else {}
+    demands = system.demands() if isinstance(system, HasPrerequisites) else {}
     return dict(server_binary.remaining_prerequisites(system, demands, own_server=experiment.server is not None))
 
 

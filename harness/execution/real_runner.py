@@ -47,7 +47,7 @@ from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.run.steering.controller import Steering
 from raftstorm.harness.script import write_script
 from raftstorm.harness.shell.server import LOG
-from raftstorm.harness.system import System, TellsVersion, traits
+from raftstorm.harness.system import ReportsVersion, System, traits
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder, write_atomically
@@ -210,7 +210,7 @@ class Runner:
             self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=self._evidence(cluster))
 
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
-        if isinstance(self._system, TellsVersion):
+        if isinstance(self._system, ReportsVersion):
             reported = await self._system.version(world, cluster.nodes[0], timeout_s=self._experiment.call_timeout)
             self._save_run(tested={**self.run["tested"], "version": reported})
 

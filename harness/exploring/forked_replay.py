@@ -26,7 +26,7 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.simulation.forking import fork
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
-from raftstorm.harness.world.streams import Fork
+from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 FORK_CPU_LIMIT_S: Final = 60.0

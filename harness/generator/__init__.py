@@ -1,6 +1,4 @@
-"""Generators: pure values that say which operation comes next, and when. `base` has the theory; the combinators are in
-`lift`, `bounds`, `timing`, `choice`, `order`, `routing`, `keys` and `play`.
-"""
+"""Generators: immutable values that decide which operation comes next, and when. Start reading at base.py."""
 
 from raftstorm.harness.generator.base import PENDING, Context, Dice, Generator, Pending, Step
 from raftstorm.harness.generator.bounds import cycle, limit, repeat, until_ok
@@ -8,8 +6,8 @@ from raftstorm.harness.generator.choice import any_of, flip_flop, mix
 from raftstorm.harness.generator.keys import independent
 from raftstorm.harness.generator.lift import Source, fill, lift, numbered, once
 from raftstorm.harness.generator.order import phases, synchronize, then
-from raftstorm.harness.generator.play import play
 from raftstorm.harness.generator.routing import clients, each_process, nemesis, reserve
+from raftstorm.harness.generator.scripted import play
 from raftstorm.harness.generator.timing import delay, load, rate, stagger, time_limit
 
 __all__ = [

@@ -1,23 +1,20 @@
-"""Generators: pure values that say which operation comes next, and when.
+"""The generator protocol.
 
-`next(context)` asks a generator for an operation. The answer is one of three things:
+`next(context)` has no side effects, and returns one of:
 
-- `(invocation, successor)`: the process in the invocation has to do this, not before `invocation.time`. Once it is
-  issued, the successor replaces the generator. Until then, the answer may be discarded and the same generator asked
-  again: asking changes nothing.
-- a `Pending`: nothing now, but ask again when an operation completes (or at `until`).
-- `None`: exhausted, for good.
+- `(invocation, successor)`: the invocation's process should perform it, no earlier than `invocation.time`. The
+  successor replaces the generator only if the invocation is issued.
+- `Pending`: nothing yet; call again when an operation completes, or at `until`.
+- `None`: the generator is exhausted.
 
-`update(context, event)` passes every event to it, invocations and completions alike, and returns its replacement.
+`update(context, event)` receives every invocation and completion, and returns the generator's replacement.
 
-Chance is pure too. The context's dice are made anew each time, from the seed and the number of operations that have
-been issued: if a generator is asked again for the same operation, it draws the same numbers. So the choices of a run do
-not depend on how often its generator was asked.
+Randomness is derived from the seed and the number of operations issued so far. A run's choices therefore do not depend
+on how often `next` is called.
 
-Processes and threads. A run has `concurrency` threads, numbered from 0, and perhaps a nemesis. One process after
-another plays each thread: process p, after its first unknown outcome p + concurrency, and so on. Combinators assign
-threads (a reserved thread stays reserved when its process is replaced), so a context holds sets of threads. They are
-bit masks, so that a single `&` narrows a context to some of its threads.
+A run has `concurrency` threads, and optionally a nemesis. Thread p starts as process p, becomes process p + concurrency
+after an indeterminate outcome, and so on. Combinators assign threads rather than processes, so assignments survive
+this. Sets of threads are bit masks, so that a single `&` narrows a context.
 """
 
 from __future__ import annotations
@@ -36,7 +33,7 @@ MASK64: Final = (1 << 64) - 1
 
 
 class Pending(msgspec.Struct, frozen=True, gc=False):
-    """Nothing now. `until`: the run time (ns) at which to ask again even if nothing has completed."""
+    """No operation is ready. `until` is the run time, in nanoseconds, at which to retry even if nothing completes."""
 
     until: int | None = None
 
@@ -45,10 +42,11 @@ PENDING: Final = Pending()
 
 
 class Dice:
-    """The random choices for one operation, made anew each time a generator is asked.
+    """The deterministic source of randomness for one operation.
 
-    Combinators draw from a splitmix64 stream, which costs nothing to start. `rng` offers everything that
-    `random.Random` has. It is made on first use, since starting it costs more than asking the whole generator."""
+    Combinators use a splitmix64 stream, which is free to set up. `rng` is a full `random.Random` and is created lazily,
+    because seeding it costs more than running the whole generator.
+    """
 
     __slots__ = ("_rng", "_seed", "_state", "_step")
 
@@ -65,11 +63,11 @@ class Dice:
         return self._rng
 
     def below(self, bound: int) -> int:
-        """An integer below `bound`, all equally likely."""
+        """Return a uniform integer in [0, bound)."""
         return self._next() % bound
 
     def random(self) -> float:
-        """A number from 0 to 1 (exclusive), all equally likely."""
+        """Return a uniform float in [0, 1)."""
         return (self._next() >> 11) * 2.0**-53
 
     def _next(self) -> int:
@@ -80,24 +78,20 @@ class Dice:
 
 
 class Context(msgspec.Struct, frozen=True, gc=False):
-    """What a generator may know: the time, and which processes exist and are free.
-
-    `free` and `all` are bit masks of threads, `free` a subset of `all`, and `all` of the threads of `processes`.
-    """
+    """The state that a generator sees. `free` and `all` are bit masks of threads, and `free` is a subset of `all`."""
 
     time: int
     """Nanoseconds since the run began."""
     free: int
     all: int
     processes: Sequence[int | str]
-    """Thread -> the process that plays it now. The nemesis, if there is one, is the last."""
+    """The current process of each thread. The nemesis, if any, comes last."""
     concurrency: int
     """The number of client threads."""
     dice: Dice
 
     @property
     def rng(self) -> Random:
-        """The random choices for the requested operation."""
         return self.dice.rng
 
     @property
@@ -109,20 +103,23 @@ class Context(msgspec.Struct, frozen=True, gc=False):
         return [self.processes[thread] for thread in bits(self.all)]
 
     def narrow(self, threads: int) -> Context:
-        """This context with only those of its threads that are in the mask."""
+        """Restrict the context to the threads in a mask."""
         return Context(self.time, self.free & threads, self.all & threads, self.processes, self.concurrency, self.dice)
 
     def thread_of(self, process: int | str) -> int:
         return self.concurrency if process == NEMESIS else int(process) % self.concurrency
 
     def some_free_thread(self) -> int:
-        """A free thread: the next one after a random start among this context's threads. (A start among all threads of
-        the run would nearly always give a workload of many its first thread.) There must be one."""
+        """Return the first free thread after a random position.
+
+        The position lies within this context's threads. Otherwise a workload with few of the run's threads would nearly
+        always get its first one.
+        """
         assert self.free, "some thread is free"
-        first = lowest(self.all)
+        first = lowest_bit(self.all)
         start = first + self.dice.below(self.all.bit_length() - first)
-        turn = self.free >> start << start or self.free
-        return lowest(turn)
+        candidates = self.free >> start << start or self.free
+        return lowest_bit(candidates)
 
 
 Step: TypeAlias = "tuple[Invocation, Generator] | Pending | None"
@@ -130,16 +127,12 @@ Step: TypeAlias = "tuple[Invocation, Generator] | Pending | None"
 
 @runtime_checkable
 class Generator(Protocol):
-    """See the beginning of this module."""
-
     def next(self, context: Context) -> Step: ...
 
     def update(self, context: Context, event: Event) -> Generator: ...
 
 
 class Exhausted(msgspec.Struct, frozen=True):
-    """Never an operation."""
-
     def next(self, context: Context) -> Step:
         return None
 
@@ -150,20 +143,19 @@ class Exhausted(msgspec.Struct, frozen=True):
 EXHAUSTED: Final = Exhausted()
 
 
-def lowest(mask: int) -> int:
-    """The number of the lowest set bit."""
+def lowest_bit(mask: int) -> int:
+    """Return the index of the lowest set bit."""
     return (mask & -mask).bit_length() - 1
 
 
 def bits(mask: int) -> Iterator[int]:
-    """The numbers of the set bits, lowest first."""
+    """Yield the indexes of the set bits in ascending order."""
     while mask:
-        yield lowest(mask)
+        yield lowest_bit(mask)
         mask &= mask - 1
 
 
-def at(invocation: Invocation, time: int) -> Invocation:
-    """The same invocation, not before this time."""
+def with_time(invocation: Invocation, time: int) -> Invocation:
     return Invocation(
         f=invocation.f,
         key=invocation.key,
@@ -175,9 +167,11 @@ def at(invocation: Invocation, time: int) -> Invocation:
 
 
 def soonest(steps: Iterable[Step], time: int) -> Step:
-    """Of several answers, the operation that is due first: the first one due at `time`, without asking for those after
-    it, or else the earliest. If there is no operation: pending until the earliest `until`; None if all are exhausted.
-    The order of the answers decides fairness, and is the caller's choice."""
+    """Return the first step that is due at `time`, without consuming the rest, or else the earliest one.
+
+    Without an operation, return the earliest `Pending`, or None if all are exhausted. The caller's order decides
+    fairness.
+    """
     best: Step = None
     for step in steps:
         if isinstance(step, tuple):
@@ -190,8 +184,8 @@ def soonest(steps: Iterable[Step], time: int) -> Step:
     return best
 
 
-def turns(count: int, dice: Dice) -> Iterable[int]:
-    """range(count), rotated to a random start."""
+def random_rotation(count: int, dice: Dice) -> Iterable[int]:
+    """Return range(count), rotated to a random start."""
     if count < 2:
         return range(count)
     start = dice.below(count)
@@ -199,7 +193,7 @@ def turns(count: int, dice: Dice) -> Iterable[int]:
 
 
 def earlier(one: Pending | None, other: Pending) -> Pending:
-    """The wait that ends first; a wait without end is the longest."""
+    """Return the wait that ends first."""
     if one is None or one.until is None:
         return other
     return one if other.until is None or one.until <= other.until else other

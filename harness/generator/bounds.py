@@ -1,4 +1,4 @@
-"""How many: limits, repetition, and until one succeeds."""
+"""Combinators that limit or repeat operations."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from raftstorm.harness.generator.lift import Source, lift
 
 
 def limit(count: int, source: Source) -> Generator:
-    """At most this many operations."""
+    """Emit at most `count` operations."""
     assert count >= 0
     return Limit(count, lift(source))
 
 
 def repeat(source: Source, count: int | None = None) -> Generator:
-    """The first operation of the source again and again, at most `count` times: the source never advances."""
+    """Emit the source's first operation repeatedly, at most `count` times."""
     assert count is None or count >= 0
     return Repeat(lift(source), count)
 
 
 def cycle(source: Source, count: int | None = None) -> Generator:
-    """The whole source, restarted whenever it is exhausted, `count` times in all."""
+    """Restart the source whenever it is exhausted, for `count` rounds in total."""
     assert count is None or count >= 0
     generator = lift(source)
     return Cycle(generator, generator, count)
 
 
 def until_ok(source: Source) -> Generator:
-    """Operations of the source until one of them is ok. Others that have begun still complete."""
+    """Emit operations until one succeeds. Those already running still complete."""
     return UntilOk(lift(source))
 
 
@@ -68,7 +68,7 @@ class Repeat(msgspec.Struct, frozen=True):
 
 
 class Cycle(msgspec.Struct, frozen=True):
-    """`remaining` counts the rounds that have not ended, including the current one."""
+    """`remaining` includes the current round."""
 
     original: Generator
     current: Generator
@@ -89,10 +89,10 @@ class Cycle(msgspec.Struct, frozen=True):
 
 
 class UntilOk(msgspec.Struct, frozen=True):
-    """`mine`: the processes that are doing an operation of this generator."""
+    """`running` holds the processes that are performing one of this generator's operations."""
 
     generator: Generator
-    mine: frozenset[int | str] = frozenset()
+    running: frozenset[int | str] = frozenset()
     done: bool = False
 
     def next(self, context: Context) -> Step:
@@ -101,10 +101,10 @@ class UntilOk(msgspec.Struct, frozen=True):
         step = self.generator.next(context)
         if not isinstance(step, tuple):
             return step
-        return step[0], UntilOk(step[1], self.mine | {step[0].process})
+        return step[0], UntilOk(step[1], self.running | {step[0].process})
 
     def update(self, context: Context, event: Event) -> Generator:
         generator = self.generator.update(context, event)
-        if event.type is EventType.INVOKE or event.process not in self.mine:
-            return UntilOk(generator, self.mine, self.done)
-        return UntilOk(generator, self.mine - {event.process}, self.done or event.type is EventType.OK)
+        if event.type is EventType.INVOKE or event.process not in self.running:
+            return UntilOk(generator, self.running, self.done)
+        return UntilOk(generator, self.running - {event.process}, self.done or event.type is EventType.OK)

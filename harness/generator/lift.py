@@ -1,10 +1,10 @@
-"""Anything that can be used as a generator: plain values, converted to generators.
+"""Converts plain values to generators.
 
-- an `Invocation`, or a dict of its fields: that, once, by any free process;
-- a function of the context: whatever it returns (an invocation or a dict) again and again, until it returns None. It
-  may be called more than once for one operation, so it must not count its calls;
-- a sequence: its members, one after the other;
-- None: nothing.
+- An `Invocation`, or a dict of its fields, is emitted once by any free process.
+- A function of the context is called for each operation until it returns None. It may be called more than once per
+  operation, so it must not count its calls.
+- A sequence emits its items in order.
+- None emits nothing.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ Source: TypeAlias = "Generator | Recipe | Callable[[Context], Recipe | None] | S
 
 
 def lift(source: Source) -> Generator:
-    """The generator for a source."""
+    """Convert a source to a generator."""
     if source is None:
         return EXHAUSTED
     if isinstance(source, (Invocation, Mapping)):
@@ -37,17 +37,17 @@ def lift(source: Source) -> Generator:
 
 
 def once(source: Recipe) -> Generator:
-    """One operation."""
+    """Emit a single operation."""
     return lift(source)
 
 
 def sequence(generators: Sequence[Generator]) -> Generator:
-    """One after the other; the next begins while the last operations of the previous one may still run."""
+    """Run generators in order, without waiting for the operations of one to complete before starting the next."""
     return Chain(tuple(generators)) if generators else EXHAUSTED
 
 
 def fill(invocation: Invocation, context: Context) -> Invocation:
-    """The invocation, now, by some free process."""
+    """Assign the current time and a free process to an invocation."""
     return Invocation(
         f=invocation.f,
         key=invocation.key,
@@ -86,8 +86,7 @@ class Function(msgspec.Struct, frozen=True):
 
 
 def numbered(function: Callable[[int, Context], Recipe | None]) -> Generator:
-    """Like a function of the context that also gets the number of operations it has given before: 0, 1, 2, ... So it
-    can write values that never repeat."""
+    """Call `function` with a counter (0, 1, 2, ...) and the context, for example to write unique values."""
     return Numbered(function, 0)
 
 
@@ -108,7 +107,7 @@ class Numbered(msgspec.Struct, frozen=True):
 
 
 class Chain(msgspec.Struct, frozen=True):
-    """Only the first of the remaining generators gets events: the others have not begun."""
+    """Only the first generator receives events, since the others have not started."""
 
     rest: tuple[Generator, ...]
 

@@ -1,4 +1,4 @@
-"""In what order: waiting for each other, and one phase after another."""
+"""Combinators that wait for running operations between phases."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from raftstorm.harness.generator.lift import Source, lift, sequence
 
 
 def synchronize(source: Source) -> Generator:
-    """The source, begun when every process is free."""
+    """Start the source once every process is free."""
     return Synchronize(lift(source))
 
 
 def phases(*sources: Source) -> Generator:
-    """One source after the other, each begun when all operations of the previous one have completed."""
+    """Run sources in order, each after all operations of the previous one have completed."""
     return sequence([synchronize(source) for source in sources])
 
 
 def then(first: Source, second: Source) -> Generator:
-    """The first, then, once all its operations have completed, the second."""
+    """Run `second` after all operations of `first` have completed."""
     return sequence([lift(first), synchronize(second)])
 
 

@@ -1,7 +1,4 @@
-"""Who: which threads a generator may use.
-
-A combinator here narrows the context for its generators, and passes each generator only the events of its own threads.
-"""
+"""Combinators that assign threads to generators. Each generator sees only its own threads and their events."""
 
 from __future__ import annotations
 
@@ -19,20 +16,22 @@ from raftstorm.harness.generator.lift import Source, lift
 
 
 def clients(source: Source, nemesis_source: Source = None) -> Generator:
-    """The source for client processes only; if there is another, that is for the nemesis only."""
+    """Run `source` on the client threads, and `nemesis_source` on the nemesis."""
     generator = OnRole(False, lift(source))
     return generator if nemesis_source is None else any_of(generator, nemesis(nemesis_source))
 
 
 def nemesis(source: Source, client_source: Source = None) -> Generator:
-    """The source for the nemesis only; if there is another, that is for client processes only."""
+    """Run `source` on the nemesis, and `client_source` on the client threads."""
     generator = OnRole(True, lift(source))
     return generator if client_source is None else any_of(generator, clients(client_source))
 
 
 def reserve(*parts: tuple[int, Source] | Source) -> Generator:
-    """`reserve((5, writes), (2, cas), reads)`: the first five threads for writes, the next two for cas, all others for
-    the last. Only the threads of this generator count."""
+    """Divide the threads among sources.
+
+    `reserve((5, writes), (2, cas), reads)` gives five threads to writes, two to cas and the rest to reads.
+    """
     *ranges, default = parts
     counted = [cast("tuple[int, Source]", part) for part in ranges]
     assert all(count >= 0 for count, _ in counted)
@@ -41,7 +40,7 @@ def reserve(*parts: tuple[int, Source] | Source) -> Generator:
 
 
 def each_process(source: Source) -> Generator:
-    """A copy of the source for every process. A process that replaces another starts its copy from the beginning."""
+    """Give every process its own copy of the source. A successor process starts from the beginning."""
     return EachProcess(lift(source), {})
 
 
@@ -70,7 +69,7 @@ class OnRole(msgspec.Struct, frozen=True):
 
 @lru_cache(maxsize=256)
 def ranges(threads: int, counts: tuple[int, ...]) -> tuple[int, ...]:
-    """Splits a mask of threads into parts of these sizes, and the rest."""
+    """Split a thread mask into parts of these sizes, plus the remainder."""
     masks: list[int] = []
     remaining = list(bits(threads))
     for count in (*counts, len(remaining)):
@@ -80,7 +79,7 @@ def ranges(threads: int, counts: tuple[int, ...]) -> tuple[int, ...]:
 
 
 class Reserve(msgspec.Struct, frozen=True):
-    """If more than one part has an operation due, parts take turns in proportion to their free threads."""
+    """When several parts have an operation due, each is chosen in proportion to its free threads."""
 
     counts: tuple[int, ...]
     generators: tuple[Generator, ...]
@@ -89,7 +88,7 @@ class Reserve(msgspec.Struct, frozen=True):
         masks = ranges(context.all, self.counts)
         start = _owner(masks, context.some_free_thread()) if context.free else 0
         order = (*range(start, len(masks)), *range(start))
-        return soonest((self._ask(index, context.narrow(masks[index])) for index in order), context.time)
+        return soonest((self._next_from(index, context.narrow(masks[index])) for index in order), context.time)
 
     def update(self, context: Context, event: Event) -> Generator:
         masks = ranges(context.all, self.counts)
@@ -97,7 +96,7 @@ class Reserve(msgspec.Struct, frozen=True):
         generator = self.generators[index].update(context.narrow(masks[index]), event)
         return self if generator is self.generators[index] else self._with(index, generator)
 
-    def _ask(self, index: int, narrow: Context) -> Step:
+    def _next_from(self, index: int, narrow: Context) -> Step:
         if not narrow.all:
             return None
         if not narrow.free:
@@ -110,37 +109,36 @@ class Reserve(msgspec.Struct, frozen=True):
 
 
 def _owner(masks: tuple[int, ...], thread: int) -> int:
-    """The mask that has the thread; the last one if none has."""
+    """Return the index of the mask that contains the thread, or else the last index."""
     return next((index for index, mask in enumerate(masks) if mask >> thread & 1), len(masks) - 1)
 
 
 class EachProcess(msgspec.Struct, frozen=True):
-    """`begun`: what is left of each process's copy; those not listed have not begun."""
+    """`started` holds the remaining copy of each process that has started."""
 
     fresh: Generator
-    begun: Mapping[int | str, Generator]
+    started: Mapping[int | str, Generator]
 
     def next(self, context: Context) -> Step:
         start = context.dice.below(len(context.processes))
-        answers = (self._ask(context, thread) for thread in _round(context.free, start))
+        steps = (self._next_from(context, thread) for thread in _rotated_threads(context.free, start))
         busy = [PENDING] if context.free != context.all else []
-        return soonest(chain(answers, busy), context.time)
+        return soonest(chain(steps, busy), context.time)
 
     def update(self, context: Context, event: Event) -> Generator:
         narrow = context.narrow(1 << context.thread_of(event.process))
-        before = self.begun.get(event.process, self.fresh)
+        before = self.started.get(event.process, self.fresh)
         after = before.update(narrow, event)
         return self if after is before else self._with(event.process, after)
 
-    def _ask(self, context: Context, thread: int) -> Step:
+    def _next_from(self, context: Context, thread: int) -> Step:
         process = context.processes[thread]
-        step = self.begun.get(process, self.fresh).next(context.narrow(1 << thread))
+        step = self.started.get(process, self.fresh).next(context.narrow(1 << thread))
         return (step[0], self._with(process, step[1])) if isinstance(step, tuple) else step
 
     def _with(self, process: int | str, generator: Generator) -> EachProcess:
-        return EachProcess(self.fresh, {**self.begun, process: generator})
+        return EachProcess(self.fresh, {**self.started, process: generator})
 
 
-def _round(mask: int, start: int) -> list[int]:
-    """The threads of a mask in turn, beginning at `start`."""
+def _rotated_threads(mask: int, start: int) -> list[int]:
     return [*bits(mask >> start << start), *bits(mask & ((1 << start) - 1))]

@@ -1,8 +1,7 @@
-"""When: rates, pauses between operations, time limits.
+"""Combinators for rates, delays and time limits.
 
-The pace is kept for all processes together. If operations come a little late (a late timer, or no free process), the
-pace catches up by at most CATCH_UP_NS. If they come much later (every process waits for a cluster that does not
-answer), the time is lost, and no burst makes up for it.
+A rate applies to all processes together. Late operations catch up by at most CATCH_UP_NS, so there is no burst after
+the cluster has been unavailable.
 """
 
 from __future__ import annotations
@@ -14,59 +13,59 @@ from typing import Final, TypeAlias
 import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
-from raftstorm.harness.generator.base import NS, Context, Generator, Pending, Step, at
+from raftstorm.harness.generator.base import NS, Context, Generator, Pending, Step, with_time
 from raftstorm.harness.generator.lift import Source, lift
 
 CATCH_UP_NS: Final = 50_000_000
 
 Interval: TypeAlias = "Callable[[float, Context], float]"
-"""From the mean and the context to the seconds until the next operation."""
+"""Returns the seconds until the next operation, given their mean."""
 
 
 def delay(seconds: float, source: Source) -> Generator:
-    """Operations exactly this far apart."""
-    return Paced(_exactly, seconds, lift(source))
+    """Space operations exactly `seconds` apart."""
+    return Paced(_constant, seconds, lift(source))
 
 
 def stagger(seconds: float, source: Source) -> Generator:
-    """Operations this far apart on average, each gap between zero and twice as much, all equally likely."""
-    return Paced(_evenly, seconds, lift(source))
+    """Space operations uniformly between zero and twice `seconds` apart."""
+    return Paced(_uniform, seconds, lift(source))
 
 
 def rate(per_second: float, source: Source) -> Generator:
-    """This many operations a second on average, at independent random times (a Poisson process)."""
+    """Emit operations as a Poisson process with this mean rate."""
     assert per_second > 0
-    return Paced(_memoryless, 1 / per_second, lift(source))
+    return Paced(_exponential, 1 / per_second, lift(source))
 
 
 def load(per_second: float | None, source: Source) -> Generator:
-    """Like `rate`, until the nemesis records another load. 0: none. None: as many as possible."""
+    """Like `rate`, but follows the nemesis's load events. 0 pauses operations, and None removes the limit."""
     generator = lift(source)
     if per_second is None:
-        return Load(_exactly, 0.0, generator)
-    return Load(_memoryless, 1 / per_second, generator) if per_second else Idle(generator)
+        return Load(_constant, 0.0, generator)
+    return Load(_exponential, 1 / per_second, generator) if per_second else Idle(generator)
 
 
 def time_limit(seconds: float, source: Source) -> Generator:
-    """Operations for this long, counted from the first one, or from what the nemesis recorded before it."""
+    """Emit operations for `seconds`, counted from the first operation or nemesis event."""
     assert seconds >= 0
     return TimeLimit(round(seconds * NS), lift(source))
 
 
-def _exactly(mean: float, context: Context) -> float:
+def _constant(mean: float, context: Context) -> float:
     return mean
 
 
-def _evenly(mean: float, context: Context) -> float:
+def _uniform(mean: float, context: Context) -> float:
     return 2 * mean * context.dice.random()
 
 
-def _memoryless(mean: float, context: Context) -> float:
+def _exponential(mean: float, context: Context) -> float:
     return -mean * log(1.0 - context.dice.random())
 
 
 class Paced(msgspec.Struct, frozen=True):
-    """`due`: when the next operation may come, None before the first."""
+    """`due` is the earliest time of the next operation, or None before the first."""
 
     interval: Interval
     mean: float
@@ -82,7 +81,7 @@ class Paced(msgspec.Struct, frozen=True):
         base = max(due, invocation.time - CATCH_UP_NS)
         following = base + round(self.interval(self.mean, context) * NS)
         if invocation.time < due:
-            invocation = at(invocation, due)
+            invocation = with_time(invocation, due)
         return invocation, self._with(generator, following)
 
     def update(self, context: Context, event: Event) -> Generator:
@@ -94,7 +93,7 @@ class Paced(msgspec.Struct, frozen=True):
 
 
 class Load(Paced, frozen=True):
-    """A pace that the nemesis can change."""
+    """A rate that the nemesis can change."""
 
     def update(self, context: Context, event: Event) -> Generator:
         if event.process == NEMESIS and event.f == LOAD:
@@ -106,7 +105,7 @@ class Load(Paced, frozen=True):
 
 
 class Idle(msgspec.Struct, frozen=True):
-    """No operations until the nemesis records another load."""
+    """Emits nothing until the nemesis changes the load."""
 
     generator: Generator
 
@@ -121,7 +120,7 @@ class Idle(msgspec.Struct, frozen=True):
 
 
 class TimeLimit(msgspec.Struct, frozen=True):
-    """`end`: the first instant that is too late, None before the first operation."""
+    """`end` is exclusive, and None until the clock has started."""
 
     duration: int
     generator: Generator
@@ -138,6 +137,6 @@ class TimeLimit(msgspec.Struct, frozen=True):
 
     def update(self, context: Context, event: Event) -> Generator:
         generator = self.generator.update(context, event)
-        if self.end is None and event.process == NEMESIS:  # a load of none may come before any operation
+        if self.end is None and event.process == NEMESIS:  # a zero load may precede the first operation
             return TimeLimit(self.duration, generator, context.time + self.duration)
         return self if generator is self.generator else TimeLimit(self.duration, generator, self.end)

@@ -26,7 +26,7 @@ from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, Injection, N
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Cancelled, Task, World
-from raftstorm.harness.world.gather import given_up
+from raftstorm.harness.world.gather import cancel_all
 from raftstorm.harness.world.sync import Event
 
 MAX_ATTEMPTS: Final = 5
@@ -120,7 +120,7 @@ class FaultLifecycle:
         try:
             await self._end_requested
         except Cancelled:
-            await given_up([sustaining] if sustaining is not None else [])
+            await cancel_all([sustaining] if sustaining is not None else [])
             raise
         if sustaining is not None:
             await sustaining

@@ -32,7 +32,7 @@ from raftstorm.harness.nemesis.quorum_recovery import QuorumRecovery
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.system import READY, Status
 from raftstorm.harness.world import Task, World
-from raftstorm.harness.world.gather import gather, given_up
+from raftstorm.harness.world.gather import cancel_all, gather
 
 HEAL_DEADLINE_S: Final = 30.0
 HEAL_RETRY_INTERVAL_S: Final = 0.5
@@ -148,7 +148,7 @@ class Nemesis:
 
     async def abandon(self) -> None:
         """Cancel all faults without healing them or recording anything more."""
-        await given_up(self._tasks.values())
+        await cancel_all(self._tasks.values())
 
     def give_up(self) -> None:
         """Ask every fault to end and to stop polling for a target, without waiting."""

@@ -17,7 +17,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names
 from raftstorm.harness.nightly.matrix import Cell, expand_cells, min_duration_s
 from raftstorm.harness.run.config.experiment import OPTION_NAMES
-from raftstorm.harness.toml_file import TomlFile, ended, read_toml
+from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 
 T = TypeVar("T")
 
@@ -149,7 +149,7 @@ def _with_location(file: TomlFile, header: str, number: int, read: Callable[[], 
         reason = str(error)
     keys = [word for pair in _QUOTED.findall(reason) for word in pair if word]
     table = f"{header} {number + 1}" if header.startswith("[[") else header
-    location = f"{table}{file.place_of(header, number, keys)}".strip()
+    location = f"{table}{file.line_suffix(header, number, keys)}".strip()
     if not header:
         location = location.strip("()")
-    raise BadInput(f"{file} is invalid at {location}: {reason[0].lower()}{ended(reason[1:])}")
+    raise BadInput(f"{file} is invalid at {location}: {reason[0].lower()}{with_final_period(reason[1:])}")

@@ -5,7 +5,7 @@
     writing.py       writes TOML
     from_history.py  extracts a script from a recorded run
 
-docs/guides/schedules.md describes the format. Faults go to the nemesis as commands, and `harness.generator.play` issues
+docs/guides/schedules.md describes the format. Faults go to the nemesis as commands, and `generator.play` issues
 the operations.
 """
 

@@ -20,7 +20,7 @@ from raftstorm.harness.nemesis.details import check_names
 from raftstorm.harness.nemesis.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.script.format import check_format
 from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
-from raftstorm.harness.toml_file import TomlFile, ended, read_toml
+from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 
 MAX_MB: Final = 64
 """The size limit is generous because a schedule may contain every operation of a long run."""
@@ -90,11 +90,11 @@ def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[
     try:
         check_names(file.content, _TABLES, str(file))
     except BadInput as error:
-        raise BadInput(ended(str(error))) from error
+        raise BadInput(with_final_period(str(error))) from error
     tables = {name: file.tables(name) for name in _TABLES}
     if not any(tables.values()):
         raise BadInput(f"{file} is empty: it takes [[fault]], [[operation]], [[load]] and [[note]] tables.")
-    return tables, {name: [_Heading(file, words) for words in file.places(name)] for name in _TABLES}
+    return tables, {name: [_Heading(file, words) for words in file.table_locations(name)] for name in _TABLES}
 
 
 # Faults.

@@ -1,11 +1,9 @@
-"""World: the only way in which the harness accesses time, chance and the network.
+"""`World`, the harness's only access to time, randomness and the network.
 
-Generators, the interpreter, clients, workloads and the nemesis import no asyncio, time, random, socket or threading.
-They get a `World`, real (`harness.world.real`, asyncio) or virtual (`harness.world.virtual`, a heap of events that runs
-the same coroutines in no time at all). A test enforces this wall.
-
-Whatever is awaited was made by the world: a sleep, a future, a task, a connection's line. Queues and locks are built
-only from futures (`harness.world.sync`), so that they are the same in every world.
+Generators, the interpreter, clients, workloads and the nemesis may not import asyncio, time, random, socket or
+threading, which a test enforces. They receive a real world (real.py, on asyncio) or a virtual one (virtual.py, a
+discrete-event simulation), so the same coroutines run in both. They may await only objects that their world created;
+sync.py builds queues and locks from its futures.
 """
 
 from __future__ import annotations
@@ -31,15 +29,15 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Unreachable(Exception):
-    """The connection was refused, or broke before the server's hello: nothing was sent."""
+    """The connection was refused, or broke before the server's greeting, so no request was sent."""
 
 
 class Disconnected(Exception):
-    """An open connection broke: what was sent may or may not have arrived."""
+    """An open connection broke, so sent data may or may not have arrived."""
 
 
 class Future(Protocol, Generic[T]):
-    """Set once, awaited by many. Cancelling one waiter affects neither the future nor the other waiters."""
+    """A result that is set once and may have many waiters. Cancelling one waiter does not affect the others."""
 
     def done(self) -> bool: ...
     def set_result(self, value: T, /) -> None: ...
@@ -48,8 +46,7 @@ class Future(Protocol, Generic[T]):
 
 
 class Task(Protocol, Generic[T_co]):
-    """A coroutine that runs concurrently with its spawner. Awaiting it returns its result or raises its exception;
-    cancelling a waiter does not cancel it. `cancel` raises Cancelled at the point where the coroutine awaits."""
+    """A concurrent coroutine. `cancel` raises Cancelled inside it, but cancelling a waiter does not affect it."""
 
     def done(self) -> bool: ...
     def cancel(self) -> object: ...
@@ -57,24 +54,26 @@ class Task(Protocol, Generic[T_co]):
 
 
 class Connection(Protocol):
-    """A stream of lines, or of bytes for protocols that are not line-based: one or the other, not both."""
+    """A byte stream. Read it either with `receive` or with `receive_some`, not both."""
 
     def send(self, line: bytes) -> None:
-        """Queues one line (newline included), or any bytes, for sending. Raises Disconnected if the connection is known
-        to be broken."""
+        """Queue bytes for sending, without adding a newline.
+
+        Raises Disconnected if the connection is known to be broken.
+        """
 
     async def receive(self) -> bytes:
-        """The next line, newline included. Raises Disconnected."""
+        """Return the next line, including its newline. Raises Disconnected."""
 
     async def receive_some(self) -> bytes:
-        """What has arrived since the last call: at least one byte, not necessarily whole lines. Raises Disconnected."""
+        """Return the bytes that have arrived, waiting for at least one. Raises Disconnected."""
 
     def close(self) -> None: ...
 
 
 class World(Protocol):
     def now(self) -> int:
-        """Monotonic nanoseconds since the run began."""
+        """Return the monotonic nanoseconds since the run began."""
 
     async def sleep(self, seconds: float) -> None: ...
 
@@ -83,11 +82,10 @@ class World(Protocol):
     def spawn(self, coroutine: Coroutine[Any, Any, T], *, name: str) -> Task[T]: ...
 
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
-        """`async with world.timeout(1.0): ...` raises TimeoutError (the builtin) when the body takes longer."""
+        """Return a context manager that raises TimeoutError if its body takes longer than `seconds`."""
 
     def random(self, name: str) -> Random:
-        """The random stream of this name, from its beginning: the same for the same seed, whatever is drawn from other
-        streams."""
+        """Return a new RNG that depends only on the seed and `name`."""
 
     async def connect(self, host: str, port: int, *, timeout_s: float) -> Connection:
-        """Raises Unreachable."""
+        """Open a TCP connection. Raises Unreachable."""

@@ -1,4 +1,4 @@
-"""Several coroutines at once: built only from spawn, so that it is the same in every world."""
+"""Runs and cancels groups of tasks in any world."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ T = TypeVar("T")
 
 
 async def gather(world: World, coroutines: Mapping[K, Coroutine[Any, Any, T]], *, name: str) -> dict[K, T]:
-    """Runs them concurrently and waits for all. If some raise, the first exception (in the order of the mapping) is
-    raised once all have ended, so that nothing continues in the background."""
+    """Run coroutines concurrently. The first exception, in mapping order, is raised only after all have finished."""
     tasks = {key: world.spawn(coroutine, name=f"{name}-{key}") for key, coroutine in coroutines.items()}
     results: dict[K, T] = {}
     errors: list[Exception] = []
@@ -33,8 +32,8 @@ async def gather(world: World, coroutines: Mapping[K, Coroutine[Any, Any, T]], *
     return results
 
 
-async def given_up(tasks: Collection[Task[Any]]) -> None:
-    """Cancels them and waits for their ends. Their exceptions are ignored."""
+async def cancel_all(tasks: Collection[Task[Any]]) -> None:
+    """Cancel the tasks and wait for them to finish, ignoring their exceptions."""
     for task in tasks:
         task.cancel()
     for task in tasks:

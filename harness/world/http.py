@@ -1,7 +1,7 @@
-"""HTTP/1.1 over a world's connections, for systems that speak it. h11 implements the protocol itself.
+"""An HTTP/1.1 client over a world's connections, built on h11.
 
-One request at a time, and nothing happens implicitly: no redirect is followed, nothing is sent twice, no connection is
-reopened. So the caller knows what has been sent, which is what makes an error definite or not.
+It sends one request at a time and never redirects, retries or reconnects. The caller therefore knows what was sent,
+which decides whether an error is definite.
 """
 
 from __future__ import annotations
@@ -22,8 +22,10 @@ class Reply(NamedTuple):
 
 
 class HttpConnection:
-    """The reply to a request must be received, whole or in parts, before the next request is sent. `alive`: whether
-    another request can be sent, as far as is known."""
+    """Each response must be received completely before the next request.
+
+    `alive` is False once the connection is known to be unusable.
+    """
 
     def __init__(self, connection: Connection, host: str) -> None:
         self._connection = connection
@@ -32,13 +34,13 @@ class HttpConnection:
         self.alive = True
 
     def send(self, method: str, path: str, body: bytes = b"") -> None:
-        """Raises Disconnected only if nothing was sent."""
+        """Send a request. Raises Disconnected only if nothing was sent."""
         headers = [("Host", self._host), ("Content-Type", "application/json"), ("Content-Length", str(len(body)))]
         parts = (h11.Request(method=method, target=path, headers=headers), h11.Data(data=body), h11.EndOfMessage())
         self._connection.send(b"".join(self._protocol.send(part) or b"" for part in parts))
 
     async def receive(self) -> Reply:
-        """The whole reply. Raises Disconnected."""
+        """Return the complete response. Raises Disconnected."""
         status = await self.receive_status()
         parts = []
         while part := await self.receive_part():
@@ -46,7 +48,7 @@ class HttpConnection:
         return Reply(status, b"".join(parts))
 
     async def receive_status(self) -> int:
-        """The status of the reply, whose body follows in parts. Raises Disconnected."""
+        """Return the status code, after which `receive_part` reads the body. Raises Disconnected."""
         event = await self._next()
         while isinstance(event, h11.InformationalResponse):
             event = await self._next()
@@ -55,7 +57,7 @@ class HttpConnection:
         return event.status_code
 
     async def receive_part(self) -> bytes:
-        """The next part of the body, b"" at its end. Raises Disconnected."""
+        """Return the next chunk of the body, or b"" at its end. Raises Disconnected."""
         event = await self._next()
         if isinstance(event, h11.Data):
             return bytes(event.data)
@@ -81,11 +83,11 @@ class HttpConnection:
             raise self._broken(CLOSED) from None
         return event
 
-    def _broken(self, why: str) -> Disconnected:
+    def _broken(self, reason: str) -> Disconnected:
         self.close()
-        return Disconnected(why)
+        return Disconnected(reason)
 
 
 async def connect_http(world: World, host: str, port: int, *, timeout_s: float) -> HttpConnection:
-    """Raises Unreachable."""
+    """Open an HTTP connection. Raises Unreachable."""
     return HttpConnection(await world.connect(host, port, timeout_s=timeout_s), f"{host}:{port}")

@@ -1,8 +1,8 @@
-"""The real world: asyncio, the machine's monotonic clock, TCP.
+"""The world of real runs: asyncio, the monotonic clock and TCP.
 
-asyncio cancels whatever a cancelled coroutine awaits: one waiter that times out would cancel a future for which others
-still wait, or a task that should continue. So futures give each waiter its own future, and tasks are shielded.
-Connections are protocols, not streams: a line costs one callback and, for a waiting reader, one wake-up.
+asyncio cancels whatever a cancelled coroutine is awaiting, which would affect other waiters. So each waiter gets its
+own future, and tasks are shielded. Connections are asyncio protocols rather than streams, so that a line costs only one
+callback and one wake-up.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from random import Random
 from typing import Any, Final, Generic, TypeVar, cast
 
 from raftstorm.harness.world import Disconnected, Unreachable
-from raftstorm.harness.world.streams import stream
+from raftstorm.harness.world.random_streams import stream
 
 T = TypeVar("T")
 
@@ -25,7 +25,7 @@ MAX_LINE_BYTES: Final = 16 * 1024 * 1024
 
 
 class RealWorld:
-    """The World of real runs. The run begins when it is constructed: `now()` counts from there."""
+    """`now()` counts from the moment of construction."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -69,8 +69,6 @@ class RealWorld:
 
 
 class RealFuture(Generic[T]):
-    """Set once; every waiter gets its own asyncio future."""
-
     __slots__ = ("_done", "_error", "_result", "_waiters")
 
     def __init__(self) -> None:
@@ -128,13 +126,12 @@ class RealTask(Generic[T]):
 
 
 class LineConnection(asyncio.Protocol):
-    """Lines over TCP. Only one coroutine at a time may receive. The buffer stays limited, since servers send only what
-    was requested (after their hello)."""
+    """A TCP connection with one reader at a time. Its buffer stays small, since servers only respond to requests."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
         self._lines: deque[bytes] = deque()
-        self._rest = b""
+        self._partial_line = b""
         self._broken: str | None = None
         self._reader: asyncio.Future[None] | None = None
 
@@ -148,25 +145,25 @@ class LineConnection(asyncio.Protocol):
         while not self._lines:
             if self._broken is not None:
                 raise Disconnected(self._broken)
-            await self._more()
+            await self._wait_for_data()
         return self._lines.popleft()
 
     async def receive_some(self) -> bytes:
-        while not self._lines and not self._rest:
+        while not self._lines and not self._partial_line:
             if self._broken is not None:
                 raise Disconnected(self._broken)
-            await self._more()
-        some = b"".join((*self._lines, self._rest))
+            await self._wait_for_data()
+        data = b"".join((*self._lines, self._partial_line))
         self._lines.clear()
-        self._rest = b""
-        return some
+        self._partial_line = b""
+        return data
 
     def close(self) -> None:
         self._break("closed")
         if self._transport is not None:
             self._transport.abort()
 
-    async def _more(self) -> None:
+    async def _wait_for_data(self) -> None:
         assert self._reader is None, "one coroutine at a time receives"
         self._reader = asyncio.get_running_loop().create_future()
         try:
@@ -178,21 +175,21 @@ class LineConnection(asyncio.Protocol):
         if self._reader is not None and not self._reader.done():
             self._reader.set_result(None)
 
-    def _break(self, why: str) -> None:
+    def _break(self, reason: str) -> None:
         if self._broken is None:
-            self._broken = why
+            self._broken = reason
         self._wake()
 
-    # What asyncio calls.
+    # asyncio.Protocol callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
-        *lines, self._rest = (self._rest + data).split(b"\n")
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         self._lines.extend([line + b"\n" for line in lines])
         self._wake()
-        if len(self._rest) > MAX_LINE_BYTES:
+        if len(self._partial_line) > MAX_LINE_BYTES:
             self._break(f"a line of more than {MAX_LINE_BYTES} bytes")
             self.close()
 

@@ -1,8 +1,7 @@
-"""Queues, events and locks, built only from a world's futures: the same in every world.
+"""Queues, events and locks that are built from a world's futures, and so behave the same in every world.
 
-They are for coroutines of one world, which run one at a time: whatever happens between two awaits is atomic, so only
-the order of wake-ups needs care. Waiters are served in the order in which they came. A waiter that is cancelled after
-it was woken passes the wake-up on.
+Coroutines run one at a time, so only the order of wake-ups matters. Waiters are woken in FIFO order, and one that is
+cancelled after being woken passes the wake-up on.
 """
 
 from __future__ import annotations
@@ -17,15 +16,13 @@ T = TypeVar("T")
 
 
 class _Waiters:
-    """Coroutines that wait in line."""
-
     def __init__(self, world: World) -> None:
         self._world = world
-        self._line: deque[Future[None]] = deque()
+        self._futures: deque[Future[None]] = deque()
 
     async def wait(self) -> None:
         future: Future[None] = self._world.future()
-        self._line.append(future)
+        self._futures.append(future)
         try:
             await future
         except BaseException:
@@ -33,22 +30,22 @@ class _Waiters:
             raise
 
     def wake_one(self) -> None:
-        if self._line:
-            self._line.popleft().set_result(None)
+        if self._futures:
+            self._futures.popleft().set_result(None)
 
     def wake_all(self) -> None:
-        while self._line:
+        while self._futures:
             self.wake_one()
 
     def _leave(self, future: Future[None]) -> None:
         if future.done():
             self.wake_one()
         else:
-            self._line.remove(future)
+            self._futures.remove(future)
 
 
 class Queue(Generic[T]):
-    """First in, first out, without limit. `put` never waits."""
+    """An unbounded FIFO queue."""
 
     def __init__(self, world: World) -> None:
         self._items: deque[T] = deque()
@@ -68,8 +65,6 @@ class Queue(Generic[T]):
 
 
 class Event:
-    """A flag to wait for."""
-
     def __init__(self, world: World) -> None:
         self._set = False
         self._waiters = _Waiters(world)
@@ -91,8 +86,6 @@ class Event:
 
 
 class Lock:
-    """One at a time: `async with lock: ...`."""
-
     def __init__(self, world: World) -> None:
         self._held = False
         self._waiters = _Waiters(world)

@@ -1,11 +1,10 @@
-"""The virtual world: the same coroutines, in no time at all, the same every time.
+"""A deterministic discrete-event simulation of `World`.
 
-A heap of (time, number, what to do) replaces the event loop and clock of a real run. Time advances only when nothing is
-left to do at the present instant, and then jumps to the next event. Events at the same instant happen in the order in
-which they were requested, so a run depends only on its seed and its code.
+A heap of timed callbacks replaces the event loop and the clock. Time jumps to the next event once nothing is left to do
+at the current instant. Simultaneous events run in the order in which they were scheduled, so a run depends only on its
+seed and its code.
 
-Servers are part of this world: `listen` registers a handler at a host and port, and `connect` reaches it after the
-latency, over connections whose lines arrive in order.
+`listen` registers a server, and `connect` reaches it over an ordered connection with a fixed latency.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from types import TracebackType
 from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
 from raftstorm.harness.world import Cancelled, Connection, Disconnected, Unreachable
-from raftstorm.harness.world.streams import Fork, stream
+from raftstorm.harness.world.random_streams import Fork, stream
 
 T = TypeVar("T")
 
@@ -30,8 +29,7 @@ Handler = Callable[[Connection], Coroutine[Any, Any, None]]
 
 
 class Listener(Protocol):
-    """What listens at a host and port. `closed`: connections are refused. `silent`: attempts get no answer at all, as
-    behind a firewall that drops them."""
+    """A listening socket. If `closed`, it refuses connections; if `silent`, attempts time out."""
 
     @property
     def closed(self) -> bool: ...
@@ -39,18 +37,18 @@ class Listener(Protocol):
     def silent(self) -> bool: ...
 
     def accept(self) -> VirtualConnection:
-        """Connects a new client, and returns the client's side."""
+        """Accept a connection and return the client's end."""
 
 
-class Side(Protocol):
-    """One side of a connection, as the other one sees it."""
+class Peer(Protocol):
+    """The remote end of a connection."""
 
     def arrive(self, line: bytes) -> None: ...
-    def broken(self, why: str) -> None: ...
+    def broken(self, reason: str, /) -> None: ...
 
 
 class Deadlock(Exception):
-    """Everything waits, and nothing more can happen."""
+    """All tasks are waiting, and no event is scheduled."""
 
 
 class Halted(Exception):
@@ -58,8 +56,7 @@ class Halted(Exception):
 
 
 class VirtualWorld:
-    """A World without a machine. `run` drives it; everything else is as in the real one. `forks`: when streams continue
-    differently."""
+    """A simulated `World`, driven by `run`."""
 
     def __init__(self, seed: int = 0, *, latency_s: float = 0.0005, forks: Sequence[Fork] = ()) -> None:
         self.seed = seed
@@ -67,27 +64,29 @@ class VirtualWorld:
         self._now = 0
         self._heap: list[tuple[int, int, Callable[[], None]]] = []
         self._queue: deque[Callable[[], None]] = deque()
-        """What has to be done at the present instant."""
-        self._number = 0
+        """The callbacks that are due at the current instant."""
+        self._sequence = 0
         self._servers: dict[tuple[str, int], Listener] = {}
         self._current: VirtualTask[Any] | None = None
-        self._living: dict[VirtualTask[Any], None] = {}
-        self._unheard: dict[VirtualTask[Any], BaseException] = {}
+        self._live_tasks: dict[VirtualTask[Any], None] = {}
+        self._unretrieved_errors: dict[VirtualTask[Any], BaseException] = {}
         self._halted = False
         self._forks = tuple(forks)
         self._streams: dict[str, list[Random]] = {}
-        """Streams that a fork may still change, by name, each name's in the order in which they began."""
+        """The RNGs that a fork may reseed, by name and in order of creation."""
         for fork in self._forks:
             if fork.at_s:
                 self.call_at(round(fork.at_s * NS), partial(self._fork, fork))
 
     def halt(self) -> None:
-        """Nothing happens after this moment: `run` raises Halted."""
+        """Stop the simulation, so that `run` raises Halted."""
         self._halted = True
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Runs a coroutine to its end, cancels what it left running, and returns its result. Raises the coroutine's
-        exception, that of a spawned task that nobody awaited, Deadlock, or Halted."""
+        """Run a coroutine, cancel the remaining tasks and return its result.
+
+        Raises its exception, that of a task which was never awaited, Deadlock, or Halted.
+        """
         main = self.spawn(coroutine, name="main")
         end = main._end
         try:
@@ -95,38 +94,38 @@ class VirtualWorld:
                 if self._halted:
                     raise Halted
                 if not self._step():
-                    raise Deadlock(f"at {self._now / NS:.6f} s everything waits")
+                    raise Deadlock(f"at {self._now / NS:.6f} s all tasks are waiting")
         finally:
             self._cancel_all()
         result = main.result()
-        for error in self._unheard.values():
+        for error in self._unretrieved_errors.values():
             raise error
         return result
 
     def _step(self) -> bool:
-        """Runs the next event. False if there is none.
+        """Run the next event, or return False if there is none.
 
-        Events in the heap for the present instant were requested before this instant, so they come before everything in
-        the queue."""
+        Heap events for the current instant were scheduled earlier than anything in the queue, so they go first.
+        """
         heap = self._heap
         if self._queue and (not heap or heap[0][0] > self._now):
             self._queue.popleft()()
             return True
         if not heap:
             return False
-        self._now, _, do = heappop(heap)
-        do()
+        self._now, _, callback = heappop(heap)
+        callback()
         return True
 
     def _cancel_all(self) -> None:
-        for task in tuple(self._living):
+        for task in tuple(self._live_tasks):
             task.cancel()
-        while self._living:
+        while self._live_tasks:
             try:
                 if not self._step():
                     return
             except Exception:
-                if not self._halted:  # otherwise what ended the world has been told, and goes on
+                if not self._halted:  # after a halt, the original error has already been reported
                     raise
 
     # The World protocol.
@@ -135,7 +134,7 @@ class VirtualWorld:
         return self._now
 
     async def sleep(self, seconds: float) -> None:
-        await self._alarm(seconds)
+        await self._timer(seconds)
 
     def future(self) -> VirtualFuture[Any]:
         return VirtualFuture(self)
@@ -154,7 +153,7 @@ class VirtualWorld:
         return self.adopt(name, rng)
 
     def adopt(self, name: str, rng: Random) -> Random:
-        """The stream `rng`, which was drawn from another one, forks from now on like the stream of this name."""
+        """Register a derived RNG, so that forks reseed it like the stream `name`."""
         if self._forks:
             self._streams.setdefault(name, []).append(rng)
         return rng
@@ -170,62 +169,59 @@ class VirtualWorld:
         if server is not None and server.silent:
             await self.sleep(timeout_s)
             raise Unreachable(f"no connection to {host}:{port} within {timeout_s:g} s")
-        await self._alarm(self._latency_ns / NS)
+        await self._timer(self._latency_ns / NS)
         if server is None or server.closed:
             raise Unreachable(f"{host}:{port}: connection refused")
         return server.accept()
 
-    # Beyond the protocol: servers.
+    # Servers.
 
     def listen(self, host: str, port: int, handler: Handler) -> Server:
-        """Starts a server: each connection runs `handler` as its own task."""
+        """Start a server that runs `handler` in a new task for each connection."""
         assert (host, port) not in self._servers, f"{host}:{port} is taken"
         server = Server(self, host, port, handler)
         self._servers[host, port] = server
         return server
 
     def put(self, host: str, port: int, listener: Listener | None) -> None:
-        """Replaces what listens there; None: nothing does."""
+        """Replace the listener at an address, or remove it with None."""
         if listener is None:
             self._servers.pop((host, port), None)
         else:
             self._servers[host, port] = listener
 
     def run_until(self, end: int, done: Callable[[], bool] = lambda: False) -> None:
-        """Runs events until this time (ns), or until `done` is true after one of them. For worlds without
-        coroutines."""
+        """Run events until the time `end`, in nanoseconds, or until `done()` is true. For worlds without coroutines."""
         while self._queue or (self._heap and self._heap[0][0] <= end):
             self._step()
             if done():
                 return
         self._now = max(self._now, end)
 
-    # What tasks, futures and connections need.
+    # Scheduling.
 
-    def call_at(self, time: int, do: Callable[[], None]) -> None:
+    def call_at(self, time: int, callback: Callable[[], None]) -> None:
         if time == self._now:
-            self._queue.append(do)
+            self._queue.append(callback)
             return
-        assert time > self._now, "the past is over"
-        self._number += 1
-        heappush(self._heap, (time, self._number, do))
+        assert time > self._now, "cannot schedule an event in the past"
+        self._sequence += 1
+        heappush(self._heap, (time, self._sequence, callback))
 
-    def call_soon(self, do: Callable[[], None]) -> None:
-        self._queue.append(do)
+    def call_soon(self, callback: Callable[[], None]) -> None:
+        self._queue.append(callback)
 
-    def call_later(self, do: Callable[[], None]) -> None:
-        """After the network's latency."""
-        self.call_at(self._now + self._latency_ns, do)
+    def call_later(self, callback: Callable[[], None]) -> None:
+        """Schedule a callback after the network latency."""
+        self.call_at(self._now + self._latency_ns, callback)
 
-    def _alarm(self, seconds: float) -> VirtualFuture[None]:
+    def _timer(self, seconds: float) -> VirtualFuture[None]:
         future: VirtualFuture[None] = VirtualFuture(self)
         self.call_at(self._now + max(0, round(seconds * NS)), lambda: future.set_result(None))
         return future
 
 
 class VirtualFuture(Generic[T]):
-    """Set once, awaited by many."""
-
     __slots__ = ("_done", "_error", "_result", "_waiters", "_world")
 
     def __init__(self, world: VirtualWorld) -> None:
@@ -269,9 +265,9 @@ class VirtualFuture(Generic[T]):
 
 
 class VirtualTask(Generic[T]):
-    """A coroutine that is stepped from one awaited future to the next.
+    """Steps a coroutine from one awaited future to the next.
 
-    `_wait` counts the waits: a wake-up for a cancelled wait has an old number and is ignored.
+    `_wait` numbers the waits, so that a wake-up for a cancelled one is ignored.
     """
 
     def __init__(self, world: VirtualWorld, coroutine: Coroutine[Any, Any, T], name: str) -> None:
@@ -281,7 +277,7 @@ class VirtualTask(Generic[T]):
         self._end: VirtualFuture[T] = VirtualFuture(world)
         self._wait = 0
         self._cancels = 0
-        world._living[self] = None
+        world._live_tasks[self] = None
         self._schedule(None)
 
     def done(self) -> bool:
@@ -295,12 +291,12 @@ class VirtualTask(Generic[T]):
         return True
 
     def uncancel(self) -> int:
-        """Takes back one cancellation. Returns how many remain."""
+        """Withdraw one cancellation, and return how many remain."""
         self._cancels -= 1
         return self._cancels
 
     def result(self) -> T:
-        self._world._unheard.pop(self, None)
+        self._world._unretrieved_errors.pop(self, None)
         return self._end.result()
 
     def __await__(self) -> Generator[Any, Any, T]:
@@ -325,17 +321,17 @@ class VirtualTask(Generic[T]):
         except Cancelled as cancelled:
             self._end.set_exception(cancelled)
         except BaseException as failure:
-            world._unheard[self] = failure
+            world._unretrieved_errors[self] = failure
             self._end.set_exception(failure)
         else:
             self._await(awaited)
         finally:
             world._current = outer
             if self.done():
-                del world._living[self]
+                del world._live_tasks[self]
 
     def _await(self, awaited: object) -> None:
-        assert isinstance(awaited, VirtualFuture), f"{self.name} awaits {awaited!r}, which is not of this world"
+        assert isinstance(awaited, VirtualFuture), f"{self.name} awaits {awaited!r}, which belongs to another world"
         self._wait += 1
         wait = self._wait
         awaited.when_done(lambda: self._step(wait))
@@ -370,26 +366,24 @@ class _Timeout:
 
 
 class Server:
-    """A handler at a host and port."""
+    """A listener that runs a handler for each connection."""
 
     def __init__(self, world: VirtualWorld, host: str, port: int, handler: Handler) -> None:
         self.closed = False
         self.silent = False
-        """Connection attempts get no answer at all, as behind a firewall that drops them."""
         self._world = world
         self._address = (host, port)
         self._handler = handler
         self._connections: list[VirtualConnection] = []
 
     def close(self) -> None:
-        """The server dies: nobody can connect any longer, and its connections break."""
+        """Stop listening and break all connections."""
         self.closed = True
         self._world._servers.pop(self._address, None)
         for connection in self._connections:
             connection.close()
 
     def accept(self) -> VirtualConnection:
-        """Connects a new client to this server and returns the client's side."""
         client, server = VirtualConnection(self._world), VirtualConnection(self._world)
         client.peer, server.peer = server, client
         self._connections.append(server)
@@ -408,9 +402,9 @@ class Server:
 
 
 class VirtualConnection:
-    """One side of a connection. Lines arrive in order after the latency; so does the end."""
+    """One end of a connection. Lines, and the close, arrive in order after the latency."""
 
-    peer: Side
+    peer: Peer
 
     def __init__(self, world: VirtualWorld) -> None:
         self._world = world
@@ -428,11 +422,10 @@ class VirtualConnection:
         while not self._lines:
             if self._broken is not None:
                 raise Disconnected(self._broken)
-            await self._more()
+            await self._wait_for_data()
         return self._lines.popleft()
 
     async def receive_some(self) -> bytes:
-        """Receives a line, sent at once."""
         return await self.receive()
 
     def close(self) -> None:
@@ -441,7 +434,7 @@ class VirtualConnection:
             self._world.call_later(lambda: peer.broken("closed by the peer"))
         self.broken("closed")
 
-    async def _more(self) -> None:
+    async def _wait_for_data(self) -> None:
         assert self._reader is None, "one coroutine at a time receives"
         self._reader = VirtualFuture(self._world)
         try:
@@ -454,9 +447,9 @@ class VirtualConnection:
             self._lines.append(line)
             self._wake()
 
-    def broken(self, why: str) -> None:
+    def broken(self, reason: str) -> None:
         if self._broken is None:
-            self._broken = why
+            self._broken = reason
         self._wake()
 
     def _wake(self) -> None:

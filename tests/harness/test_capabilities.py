@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness import session
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.session import Counters, Ids, Leases, Locks, Queues, Retries, Sets, Transactions, offers
+from raftstorm.harness.session import Counters, Ids, Leases, Locks, Queues, Retries, Sets, Transactions, supports
 from raftstorm.harness.system import Answer, KeyValue, Registers, System
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.workload import Workload
@@ -56,7 +56,7 @@ ALL = {Registers, Sets, Counters, Queues, Locks, Leases, Ids, Transactions, Retr
     ids=lambda value: getattr(value, "name", ""),
 )
 def test_supported_protocols(system: System, offered: set[type]) -> None:
-    assert {capability for capability in ALL if offers(system, capability)} == offered
+    assert {capability for capability in ALL if supports(system, capability)} == offered
 
 
 def workload(*needs: type) -> Workload:
@@ -70,7 +70,7 @@ def test_a_supported_workload() -> None:
 @pytest.mark.parametrize(
     ("reads", "asked", "sentence"),
     [
-        ("sequential", None, "cannot run on the system abacus with sequential reads: it has linearizable, stale ones."),
+        ("sequential", None, "on the system abacus with sequential reads: it supports linearizable, stale reads."),
         ("linearizable", "lease", "cannot run on the system abacus with lease reads"),
         ("linearizable", None, None),
         ("sequential", "stale", None),
@@ -89,6 +89,6 @@ def test_an_unsupported_workload_is_refused() -> None:
     with pytest.raises(BadInput) as error:
         session.check([workload(Counters), workload(Counters, Sets, Retries)], cast(System, OnlyCounters()))
     assert str(error.value) == (
-        "The workload tally cannot run on the system abacus: it needs sets, commands that can be sent again, which its "
-        "sessions do not offer."
+        "The workload tally cannot run on the system abacus: it needs sets, deduplicated retries, which its "
+        "sessions do not support."
     )

@@ -19,7 +19,7 @@ from uuid import uuid4
 import pytest
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.session import Locks, Transactions, offers
+from raftstorm.harness.session import Locks, Transactions, supports
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.world.real import RealWorld
 from tests.harness import whole_runs
@@ -103,7 +103,7 @@ def test_its_entry_point_names_the_system(example: Any) -> None:
     module, _, name = project["entry-points"]["raftstorm.systems"]["pysyncobj"].partition(":")
     assert getattr(import_module(module), name) is example.SYSTEM
     assert example.SYSTEM.name == "pysyncobj"
-    assert not any(offers(example.SYSTEM, capability) for capability in (Locks, Transactions))
+    assert not any(supports(example.SYSTEM, capability) for capability in (Locks, Transactions))
 
 
 def test_it_serves_registers(example: Any, servers: Servers) -> None:

@@ -169,7 +169,7 @@ def test_a_system_whose_members_cannot_change(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(plugins, "load", lambda kind, name: fixed if kind == "system" else load(kind, name))
     monkeypatch.setattr(fuse, "is_missing", lambda: False)
     assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND - {"membership"}
-    with pytest.raises(BadInput, match="--system raft cannot do membership faults: it offers no way to change its"):
+    with pytest.raises(BadInput, match="--system raft cannot do membership faults: it does not support"):
         build_experiment({"nemesis": "membership"})
 
 

@@ -9,15 +9,15 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.run.driver.final_states import CONVERGENCE_TIMEOUT_S, collect_final_states, compare_states
-from raftstorm.harness.system import Held
+from raftstorm.harness.system import ReplicaSummary
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory import make_nodes
 
 NODES = make_nodes(3)
 
 
-def held(applied: int, revision: int) -> dict[str, Held]:
-    return {"the store": Held(applied, {"revision": revision})}
+def held(applied: int, revision: int) -> dict[str, ReplicaSummary]:
+    return {"the store": ReplicaSummary(applied, {"revision": revision})}
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def held(applied: int, revision: int) -> dict[str, Held]:
     ids=["equal", "different", "behind", "different, and one behind", "silent", "different, and one silent", "without"],
 )
 def test_only_the_same_index_can_be_compared(
-    states: list[Mapping[str, Held] | None], verdict: Verdict, says: str
+    states: list[Mapping[str, ReplicaSummary] | None], verdict: Verdict, says: str
 ) -> None:
     result = compare_states({node.name: state for node, state in zip(NODES, states, strict=True)})
     assert result.verdict is verdict
@@ -46,7 +46,7 @@ def test_only_the_same_index_can_be_compared(
 
 
 def test_equal_fields_are_not_reported() -> None:
-    told = [{"the log": Held(9, {"values": "5f", "objects": objects})} for objects in ("08", "77", "08")]
+    told = [{"the log": ReplicaSummary(9, {"values": "5f", "objects": objects})} for objects in ("08", "77", "08")]
     [anomaly] = compare_states({node.name: state for node, state in zip(NODES, told, strict=True)}).anomalies
     assert anomaly.text.endswith("held different things: n1, n3 have objects 08; n2 has objects 77")
 
@@ -57,7 +57,7 @@ class Settling:
     def __init__(self, after_s: float) -> None:
         self._after_ns = int(after_s * 1e9)
 
-    async def state(self, world: Any, node: Any, *, timeout_s: float) -> Mapping[str, Held]:
+    async def state(self, world: Any, node: Any, *, timeout_s: float) -> Mapping[str, ReplicaSummary]:
         late = node is NODES[-1] and world.now() < self._after_ns
         return held(8, 4) if late else held(9, 5)
 
@@ -73,10 +73,10 @@ def test_members_get_time_to_converge(after_s: float, verdict: Verdict) -> None:
 class Silent:
     """A system whose nodes return an empty state or do not respond."""
 
-    def __init__(self, *answers: Mapping[str, Held] | None) -> None:
+    def __init__(self, *answers: Mapping[str, ReplicaSummary] | None) -> None:
         self._answers = dict(zip((node.name for node in NODES), answers, strict=True))
 
-    async def state(self, world: Any, node: Any, *, timeout_s: float) -> Mapping[str, Held] | None:
+    async def state(self, world: Any, node: Any, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         return self._answers[node.name]
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import load_file
-from raftstorm.harness.toml_file import MB, MOST_PARTS, read_toml
+from raftstorm.harness.toml_file import MAX_KEY_PARTS, MB, read_toml
 
 TEXT = '# Größe\r\nname = "größer"\r\n\r\n[[host]]\r\naddress = "1.2.3.4"\r\n'
 
@@ -29,7 +29,7 @@ def test_every_encoding_that_says_which_it_is(tmp_path: Path, data: bytes) -> No
     path.write_bytes(data)
     file = read_toml("The inventory", str(path))
     assert file.content == {"name": "größer", "host": [{"address": "1.2.3.4"}]}
-    assert file.places("host") == ["[[host]] 1 (line 4)"]
+    assert file.table_locations("host") == ["[[host]] 1 (line 4)"]
 
 
 @pytest.mark.parametrize(
@@ -37,9 +37,9 @@ def test_every_encoding_that_says_which_it_is(tmp_path: Path, data: bytes) -> No
     [
         (TEXT.encode("cp1252"), "cannot be read at line 1: it is not UTF-8: save it as UTF-8."),
         ("a = 1\nb = 2".encode("utf-16-le"), "cannot be read at line 1: a NUL byte, so this is not a text file."),
-        (b"a = " + b"[" * 5000, "has too many brackets inside each other."),
-        (b"a = 1\nb" + b" . b" * 200_000 + b" = 1", f"has a key of more than {MOST_PARTS} parts at line 2."),
-        (b"['a'" + b'."a"' * MOST_PARTS + b"]", f"has a key of more than {MOST_PARTS} parts at line 1."),
+        (b"a = " + b"[" * 5000, "is nested too deeply."),
+        (b"a = 1\nb" + b" . b" * 200_000 + b" = 1", f"has a key of more than {MAX_KEY_PARTS} parts at line 2."),
+        (b"['a'" + b'."a"' * MAX_KEY_PARTS + b"]", f"has a key of more than {MAX_KEY_PARTS} parts at line 1."),
         (b"# " + b"a" * MB, "is longer than 1 MB."),
         (b"a = " + b"9" * 5000, "has a number of more than 4300 digits."),
         (b"a = sim", 'is not TOML: Invalid value (at line 1, column 5): text needs straight quotes, as in "sim".'),
@@ -60,7 +60,7 @@ def test_lines_that_end_with_a_carriage_return_alone(tmp_path: Path) -> None:
     with pytest.raises(BadInput, match="line 3"):
         read_toml("The inventory", str(path))
     path.write_bytes(b"# hosts\ra = 1\r[[host]]\r")
-    assert read_toml("The inventory", str(path)).places("host") == ["[[host]] 1 (line 3)"]
+    assert read_toml("The inventory", str(path)).table_locations("host") == ["[[host]] 1 (line 3)"]
 
 
 def test_dots_in_text_are_no_keys(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.harness.node import CommandResult, Node
-from raftstorm.harness.session import Number
+from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Answer, Bug, Definite, Indefinite, Refused, Status
 from raftstorm.harness.systems.raft.client import Numbered
 from raftstorm.harness.systems.raft.operations import RaftOperations
@@ -210,11 +210,11 @@ class MemorySession(RaftOperations):
         answer = await self._call(asked)
         return Answer(value=answer["value"], log_index=answer["index"])
 
-    async def next_number(self, session: str | None = None) -> Number:
+    async def next_number(self, session: str | None = None) -> CommandId:
         await self._connected()
-        return self._next() if session is None else Number(session, 1)
+        return self._next() if session is None else CommandId(session, 1)
 
-    def numbered(self, number: Number) -> Numbered:
+    def numbered(self, number: CommandId) -> Numbered:
         return Numbered(self, number)  # type: ignore[arg-type]
 
     def close(self) -> None:
@@ -229,9 +229,9 @@ class MemorySession(RaftOperations):
             self._connection.close()
             self._connection = None
 
-    def _next(self) -> Number:
+    def _next(self) -> CommandId:
         self._sequence += 1
-        return Number(self.session, self._sequence)
+        return CommandId(self.session, self._sequence)
 
     async def _read(self, request: Mapping[str, Any], mode: str, min_index: int) -> dict[str, Any]:
         return await self._call({"op": "read", "mode": mode, "min_index": min_index, **request})

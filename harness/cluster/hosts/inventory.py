@@ -19,7 +19,7 @@ from raftstorm.harness.cluster.hosts.keys import below, known_host_keys, pinned_
 from raftstorm.harness.control.known_hosts import SSH_PORT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT
-from raftstorm.harness.toml_file import TomlFile, check_names, ended, read_toml
+from raftstorm.harness.toml_file import TomlFile, check_names, read_toml, with_final_period
 
 SUDO: Final = "sudo"
 NONE: Final = "none"
@@ -106,11 +106,11 @@ def read_inventory(path: str) -> Inventory:
     try:
         check_names(shared, [*_SHARED, "host"], str(file))
     except BadInput as error:
-        raise BadInput(ended(str(error))) from error
+        raise BadInput(with_final_period(str(error))) from error
     tables = file.tables("host")
     if not tables:
         raise BadInput(f"{file} names no hosts: add a [[host]] table for each, with 'name' and 'address'.")
-    locations = file.places("host")
+    locations = file.table_locations("host")
     hosts = [_host(file, location, shared, table) for location, table in zip(locations, tables, strict=True)]
     _check_distinct(file, locations, hosts)
     return Inventory(path, tuple(hosts))

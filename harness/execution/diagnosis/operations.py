@@ -73,7 +73,7 @@ SCRIPTS: Final[Mapping[type, list[Step]]] = {
 
 async def check_operations(world: World, system: System, node: Node) -> AsyncIterator[Check]:
     for protocol, script in SCRIPTS.items():
-        if session.offers(system, protocol):
+        if session.supports(system, protocol):
             with closing(system.connect(world, node, timeout_s=TIMEOUT_S, session=protocol.__name__)) as client:
                 async for check in _run_script(world, system, client, script):
                     yield check

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from raftstorm.harness.world.streams import Fork
+from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import VirtualWorld
 
 

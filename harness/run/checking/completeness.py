@@ -17,7 +17,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.run.driver.coordinator import Interrupted
-from raftstorm.harness.system import Held
+from raftstorm.harness.system import ReplicaSummary
 from raftstorm.results.store import RunFolder
 
 HISTORY: Final = "history.jsonl"
@@ -76,7 +76,7 @@ class RunMetadata(msgspec.Struct):
     interrupted: Interrupted | None = None
     evidence: dict[str, int | None] | None = None
     simulation: SimulationMetadata | None = None
-    states: dict[str, dict[str, Held] | None] | None = None
+    states: dict[str, dict[str, ReplicaSummary] | None] | None = None
     """Each node's final state, if the system reports it."""
     manual_faults: dict[str, dict[str, Any] | None] = {}
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""

@@ -18,7 +18,7 @@ from raftstorm.harness.run.config.backends import needs_faulty_disks
 from raftstorm.harness.run.config.selection import NONE, USUAL
 from raftstorm.harness.system import traits
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.harness.world.streams import Fork, parse_fork
+from raftstorm.harness.world.random_streams import Fork, parse_fork
 
 MAX_PROCESSES: Final = 1000
 DEFAULT_CONCURRENCY: Final = "2n"
@@ -54,7 +54,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     swarm: bool | None = None
     """Whether each simulated run picks a random subset and intensity of faults. On by default with all fault kinds."""
     fork: tuple[str, ...] = ()
-    """Times at which the simulator's random streams are reseeded (`harness.world.streams.parse_fork`)."""
+    """Times at which the simulator's random streams are reseeded (`harness.world.random_streams.parse_fork`)."""
     system: str = "raft"
     nodes: int = 5
     """The cluster size. The ssh backend takes the first hosts of the inventory, by default all of them."""

@@ -8,7 +8,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, available_capabilities
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.selection import ALL, resolve_faults
-from raftstorm.harness.session import lacking
+from raftstorm.harness.session import unsupported_capabilities
 from raftstorm.harness.system import traits
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def find_limitations(
     experiment: Experiment, inventory: Inventory | None = None, project: Project | None = None
 ) -> dict[str, Limitation]:
     """Returns the limitations of a run, keyed by the name of the unavailable capability."""
-    unsupported_by_system = lacking(plugins.load("system", experiment.system))
+    unsupported_by_system = unsupported_capabilities(plugins.load("system", experiment.system))
     limitations = {
         needs: Limitation(f"--system {experiment.system}", reason) for needs, reason in unsupported_by_system.items()
     }

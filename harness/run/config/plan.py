@@ -18,7 +18,7 @@ from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.script import Script
 from raftstorm.harness.workload import Workload
-from raftstorm.harness.world.streams import stream
+from raftstorm.harness.world.random_streams import stream
 
 if TYPE_CHECKING:
     from raftstorm.harness.cluster.docker.compose import Project

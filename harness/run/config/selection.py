@@ -9,7 +9,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.backends import available_capabilities
-from raftstorm.harness.session import among_all, supported_workloads
+from raftstorm.harness.session import included_in_all, supported_workloads
 from raftstorm.harness.system import traits
 
 ALL: Final = "all"
@@ -44,7 +44,7 @@ def resolve_workloads(requested: Sequence[str], system: str = "raft") -> tuple[s
         raise BadInput(f"No workload is named: there are {', '.join(known)}.")
     if list(requested) == [ALL]:
         return tuple(
-            name for name in known if among_all(plugins.load("workload", name), plugins.load("system", system))
+            name for name in known if included_in_all(plugins.load("workload", name), plugins.load("system", system))
         )
     if ALL in requested:
         raise BadInput(f"--workload takes {ALL!r} or workloads, not both: {', '.join(known)}.")

@@ -21,7 +21,7 @@ from raftstorm.harness.run.config.experiment import DEFAULT_CONCURRENCY, Experim
 from raftstorm.harness.run.config.limitations import Limitation, missing_root_reason
 from raftstorm.harness.run.config.server_binary import check_accepts_binary
 from raftstorm.harness.system import traits
-from raftstorm.harness.world.streams import parse_fork
+from raftstorm.harness.world.random_streams import parse_fork
 
 if TYPE_CHECKING:
     from raftstorm.harness.cluster.hosts.inventory import Inventory

@@ -33,7 +33,7 @@ from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.steering.controller import Steering
-from raftstorm.harness.system import Status, System, TellsState
+from raftstorm.harness.system import ReportsState, Status, System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Queue
 
@@ -182,7 +182,7 @@ class Coordinator:
         with self._phase("final reads", FINAL_READS_S):
             await self.interpreter.run(self._workload_mix.final(FINAL_READS_S, self.interpreter.keys))
         await self.interpreter.close()
-        if isinstance(self._system, TellsState):
+        if isinstance(self._system, ReportsState):
             with self._phase("comparing members", CONVERGENCE_TIMEOUT_S):
                 self.states = await collect_final_states(self._world, self._system, self._nodes)
         if hasattr(self._system, "wait_closed"):  # its sessions close in the background

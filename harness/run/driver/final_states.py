@@ -14,7 +14,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Held, TellsState
+from raftstorm.harness.system import ReplicaSummary, ReportsState
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 
@@ -23,11 +23,11 @@ CONVERGENCE_TIMEOUT_S: Final = 10.0
 REQUEST_TIMEOUT_S: Final = 3.0
 POLL_INTERVAL_S: Final = 0.2
 
-States = Mapping[str, Mapping[str, Held] | None]
+States = Mapping[str, Mapping[str, ReplicaSummary] | None]
 """Each node's state by part, or None for a node that did not respond."""
 
 
-async def collect_final_states(world: World, system: TellsState, nodes: Sequence[Node]) -> States | None:
+async def collect_final_states(world: World, system: ReportsState, nodes: Sequence[Node]) -> States | None:
     """Polls until the states agree or time runs out, and returns the last ones.
 
     Returns None if all responses are empty, as from an older node that does not know the request.
@@ -62,7 +62,7 @@ def compare_states(states: States) -> Result:
 
 def _divergences(part: str, states: States) -> Iterator[Anomaly]:
     """Yields one anomaly for each applied index at which states differ."""
-    by_index: dict[int, dict[str, Held]] = {}
+    by_index: dict[int, dict[str, ReplicaSummary]] = {}
     for node, reported in states.items():
         if reported is not None and part in reported:
             by_index.setdefault(reported[part].applied, {})[node] = reported[part]
@@ -106,14 +106,14 @@ def _has(nodes: Sequence[str]) -> str:
     return "has" if len(nodes) == 1 else "have"
 
 
-def _describe(held: Held, names: Sequence[str]) -> str:
+def _describe(held: ReplicaSummary, names: Sequence[str]) -> str:
     return ", ".join(f"{name} {held.content[name]}" if name in held.content else f"no {name}" for name in names)
 
 
 def keep_first_conflict(states: States) -> States:
     """Drop all `Held.entries` except the first on which nodes disagree, so that run.json stays small."""
 
-    def trim(part: str, held: Held) -> Held:
+    def trim(part: str, held: ReplicaSummary) -> ReplicaSummary:
         name = _first_conflict(part, states)
         return msgspec.structs.replace(held, entries={key: value for key, value in held.entries.items() if key == name})
 

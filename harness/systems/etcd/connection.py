@@ -15,7 +15,7 @@ from raftstorm.harness.system import Indefinite
 from raftstorm.harness.systems.etcd.errors import MALFORMED, refusal
 from raftstorm.harness.systems.etcd.wire import Message
 from raftstorm.harness.world import Unreachable, World
-from raftstorm.harness.world.greeting import greeting
+from raftstorm.harness.world.handshake import handshake
 from raftstorm.harness.world.http import HttpConnection, connect_http
 
 VERSION: Final = "/version"
@@ -70,7 +70,7 @@ class EtcdConnection:
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> EtcdConnection:
     """Connect and verify that the server is etcd. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     http = await connect_http(world, host, port, timeout_s=timeout_s)
-    with greeting(http, Indefinite):
+    with handshake(http, Indefinite):
         http.send("GET", VERSION)
         reply = await http.receive()
         body = decode(reply.body)

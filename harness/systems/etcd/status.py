@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.system import Definite, Held, Status
+from raftstorm.harness.system import Definite, ReplicaSummary, Status
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.connection import VERSION
@@ -40,7 +40,7 @@ async def ask_status(calls: Calls, name: str) -> Status:
     )
 
 
-async def ask_state(calls: Calls) -> Held | None:
+async def ask_state(calls: Calls) -> ReplicaSummary | None:
     """Return the node's revision and hash, or None if it applied entries meanwhile.
 
     This uses Maintenance/Status, so call it only on current members. Raises Definite or Indefinite.
@@ -50,7 +50,7 @@ async def ask_state(calls: Calls) -> Held | None:
     after = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
     if before != after:
         return None
-    return Held(after, content)
+    return ReplicaSummary(after, content)
 
 
 async def _hash_keys(calls: Calls) -> dict[str, int | str]:

@@ -20,7 +20,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Membership, Processes
 from raftstorm.harness.shell.server import end_server, remove_data, start_server
-from raftstorm.harness.system import Definite, Held, Indefinite, Program, Status
+from raftstorm.harness.system import Definite, Indefinite, Program, ReplicaSummary, Status
 from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
@@ -99,7 +99,7 @@ class EtcdSystem(BaseSystem):
         finally:
             calls.close()
 
-    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
+    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         calls = Calls(world, node, timeout_s=timeout_s)
         try:
             state = await ask_state(calls)

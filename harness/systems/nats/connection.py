@@ -12,7 +12,7 @@ import msgspec
 
 from raftstorm.harness.systems.nats.errors import BROKEN, MALFORMED
 from raftstorm.harness.world import Connection, Disconnected, World
-from raftstorm.harness.world.greeting import greeting
+from raftstorm.harness.world.handshake import handshake
 
 HEADERS: Final = b"NATS/1.0"
 NO_RESPONDERS: Final = 503
@@ -38,10 +38,10 @@ class NatsConnection:
 
     async def greet(self, user: str) -> None:
         """Log in and subscribe to the reply inbox. Raises Disconnected."""
-        greeting = await self._read_line()
-        if not greeting.startswith(b"INFO "):
+        handshake = await self._read_line()
+        if not handshake.startswith(b"INFO "):
             raise Disconnected(MALFORMED)
-        info = _decode(greeting[5:])
+        info = _decode(handshake[5:])
         self.server_id, self.version = str(info.get("server_id")), str(info.get("version"))
         self._inbox = f"_INBOX.{self.server_id}.{info.get('client_id')}"
         options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "user": user, "pass": user}
@@ -104,7 +104,7 @@ class NatsConnection:
 async def dial(world: World, host: str, port: int, user: str, *, timeout_s: float) -> NatsConnection:
     """Connect and log in. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = NatsConnection(await world.connect(host, port, timeout_s=timeout_s))
-    with greeting(connection):
+    with handshake(connection):
         await connection.greet(user)
     return connection
 

@@ -19,7 +19,7 @@ from raftstorm.harness.base_system import BaseSystem
 from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import PROGRAMS, start_server
-from raftstorm.harness.system import Definite, Held, Indefinite, Program, Status
+from raftstorm.harness.system import Definite, Indefinite, Program, ReplicaSummary, Status
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
 from raftstorm.harness.systems.nats.errors import decoded
 from raftstorm.harness.systems.nats.message_store import read_messages
@@ -140,7 +140,7 @@ class NatsSystem(BaseSystem):
             applied=group.applied,
         )
 
-    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
+    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         response = await self._inspect(world, node, timeout_s)
         if response is None:
             return None
@@ -210,11 +210,11 @@ async def _monitoring_request(connection: NatsConnection, endpoint: str, options
     return msgspec.convert(decoded(message.body, dict[str, Any]).get("data") or {}, type_)
 
 
-def _replica_state(applied: int, state: StreamState, messages: Mapping[int, str]) -> Held:
+def _replica_state(applied: int, state: StreamState, messages: Mapping[int, str]) -> ReplicaSummary:
     entries = {f"message {seq}": messages[seq] for seq in sorted(messages) if state.first_seq <= seq <= state.last_seq}
     digest = sha256(msgspec.json.encode(entries)).hexdigest()[:16]
     counts = {"messages": state.messages, "first": state.first_seq, "last": state.last_seq}
-    return Held(applied, {**counts, "hash": digest}, entries)
+    return ReplicaSummary(applied, {**counts, "hash": digest}, entries)
 
 
 def config_path(node: Node) -> str:

@@ -18,7 +18,7 @@ from pamqp.heartbeat import Heartbeat
 from raftstorm.harness.systems.rabbitmq.errors import MALFORMED, Closed, closed
 from raftstorm.harness.world import Connection as Stream
 from raftstorm.harness.world import World
-from raftstorm.harness.world.greeting import greeting
+from raftstorm.harness.world.handshake import handshake
 
 F = TypeVar("F")
 
@@ -115,6 +115,6 @@ class RabbitConnection:
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RabbitConnection:
     """Connect and open a channel. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = RabbitConnection(await world.connect(host, port, timeout_s=timeout_s))
-    with greeting(connection):
+    with handshake(connection):
         await connection.greet()
     return connection

@@ -12,7 +12,7 @@ from typing import Any, Final
 from zlib import crc32
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.session import Number
+from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft.connection import RaftConnection, dial
 from raftstorm.harness.systems.raft.errors import NO_HELLO, REFUSED, TIMEOUT, refusal
@@ -50,7 +50,7 @@ class RaftKeyValue(RaftOperations):
         """Send a request outside the session and return the raw response. Raises Definite or Indefinite."""
         return await self._call(request)
 
-    async def next_number(self, session: str | None = None) -> Number:
+    async def next_number(self, session: str | None = None) -> CommandId:
         try:
             async with self._world.timeout(self._timeout_s):
                 await self._connected()
@@ -59,9 +59,9 @@ class RaftKeyValue(RaftOperations):
         except TimeoutError:
             self.close()
             raise Definite(NO_HELLO) from None
-        return self._next_in_session() if session is None else Number(session, 1, self._newest)
+        return self._next_in_session() if session is None else CommandId(session, 1, self._newest)
 
-    def numbered(self, number: Number) -> Numbered:
+    def numbered(self, number: CommandId) -> Numbered:
         return Numbered(self, number)
 
     def close(self) -> None:
@@ -110,17 +110,17 @@ class RaftKeyValue(RaftOperations):
                 self._newest = max(self._newest, self._opened)
             return self._connection
 
-    def _next_in_session(self) -> Number:
+    def _next_in_session(self) -> CommandId:
         """Every command has its own number, even after one that failed: if a node were wrong about a definite failure,
         reusing the number would return the other command's result."""
         self._sequence += 1
-        return Number(self.session, self._sequence, self._opened)
+        return CommandId(self.session, self._sequence, self._opened)
 
 
 class Numbered(RaftOperations):
     """A session's command with a fixed number. It may be sent more than once, through any node's session."""
 
-    def __init__(self, session: RaftKeyValue, number: Number) -> None:
+    def __init__(self, session: RaftKeyValue, number: CommandId) -> None:
         self._session = session
         self._number = number
 
@@ -131,5 +131,5 @@ class Numbered(RaftOperations):
         return await self._session._call({**request, **_fields(self._number)})
 
 
-def _fields(number: Number) -> dict[str, Any]:
+def _fields(number: CommandId) -> dict[str, Any]:
     return {"session": number.session, "seq": number.seq, "opened": number.opened}

@@ -12,7 +12,7 @@ import msgspec
 
 from raftstorm.harness.systems.raft.errors import BROKEN, MALFORMED
 from raftstorm.harness.world import Connection, Disconnected, Future, Unreachable, World
-from raftstorm.harness.world.greeting import greeting
+from raftstorm.harness.world.handshake import handshake
 
 HELLO: Final = "raftstorm"
 
@@ -72,7 +72,7 @@ class RaftConnection:
 async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RaftConnection:
     """Connect and wait for the node's hello. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = await world.connect(host, port, timeout_s=timeout_s)
-    with greeting(connection, msgspec.DecodeError, TypeError, ValueError):
+    with handshake(connection, msgspec.DecodeError, TypeError, ValueError):
         hello = _decode(await connection.receive())
         if hello.get("hello") != HELLO:
             raise Unreachable(f"the server at {host}:{port} is not a node: {hello!r}")

@@ -18,7 +18,7 @@ from raftstorm.harness.node.bundle import node_files, pack, shipped_source
 from raftstorm.harness.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.shell.server import do, log_path, remove_data, server_pid, start_server
-from raftstorm.harness.system import Bug, Definite, Held, Indefinite, Status
+from raftstorm.harness.system import Bug, Definite, Indefinite, ReplicaSummary, Status
 from raftstorm.harness.systems.raft.client import RaftKeyValue
 from raftstorm.harness.systems.raft.errors import BAD_REQUEST
 from raftstorm.harness.systems.raft.membership import RaftMembership
@@ -130,12 +130,12 @@ class RaftSystem:
         finally:
             client.close()
 
-    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, Held] | None:
+    async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         """Return digests of the node's state. They are empty for older nodes that do not support the request."""
         client = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
         try:
             digests = msgspec.convert(await client.ask({"op": "state"}), Digests)
-            return {"the log": Held(digests.index, dict(digests.digests))}
+            return {"the log": ReplicaSummary(digests.index, dict(digests.digests))}
         except Definite as error:
             return {} if str(error) == BAD_REQUEST else None
         except (Indefinite, msgspec.ValidationError):

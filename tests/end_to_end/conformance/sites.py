@@ -39,7 +39,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
 from raftstorm.harness.run.driver.monitor import Monitor
-from raftstorm.harness.session import lacking
+from raftstorm.harness.session import unsupported_capabilities
 from raftstorm.harness.simulation.capabilities import capabilities as simulated
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.system import Definite, Indefinite, System
@@ -247,7 +247,7 @@ async def _on_processes(
         await system.install(cluster.nodes, {"config": dict(config)})
         await asyncio.gather(*(system.start(node) for node in cluster.nodes))
         world = RealWorld(SEED)
-        able = cluster.able(world, system).without(lacking(system))
+        able = cluster.able(world, system).without(unsupported_capabilities(system))
         async with _led(world, cluster.nodes, system, able) as site:
             yield site
     finally:

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness import generator as gen
-from raftstorm.harness.generator.keys import slots_of
+from raftstorm.harness.generator.keys import slot_masks
 from tests.harness.generator.simulation import perfect, simulate, uneven
 
 RS = gen.repeat({"f": "r"})
@@ -27,7 +27,7 @@ RS = gen.repeat({"f": "r"})
     ],
 )
 def test_threads_of_each_slot(threads: int, per_key: int, at_once: int | None, groups: list[list[int]]) -> None:
-    masks = slots_of((1 << threads) - 1, per_key, at_once)
+    masks = slot_masks((1 << threads) - 1, per_key, at_once)
     assert [[thread for thread in range(threads) if mask >> thread & 1] for mask in masks] == groups
 
 

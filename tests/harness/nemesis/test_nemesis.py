@@ -138,7 +138,7 @@ def test_a_cluster_that_cannot_be_healed_says_why(scripts: dict[str, list[str]],
     played = stage(scripts=scripts)
     with pytest.raises(HealFailed, match="could not be healed within 5 s") as caught:
         played.play((1, BEGIN), (2, End("f1")))
-    assert reason in caught.value.troubles
+    assert reason in caught.value.problems
     last = played.recorder.events[-1]
     assert (last.f, last.type) == ("heal", EventType.FAIL)
     assert reason in str(last.error)

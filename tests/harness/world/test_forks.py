@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness.nemesis.commands import Begin, End
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
-from raftstorm.harness.world.streams import Fork, parse_fork
+from raftstorm.harness.world.random_streams import Fork, parse_fork
 from raftstorm.harness.world.virtual import VirtualWorld
 
 

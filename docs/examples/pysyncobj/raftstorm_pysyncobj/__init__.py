@@ -53,7 +53,7 @@ class PySyncObjSystem(BaseSystem):
         for node in nodes:
             others = [other.peer_address for other in nodes if other is not node]
             peers = json.dumps({"self": node.peer_address, "others": others}).encode()
-            await self.bring(node, {**shipped(), "peers.json": peers})
+            await self.upload_code(node, {**shipped(), "peers.json": peers})
 
     async def start(self, node: Node) -> int:
         layout = node.layout

@@ -11,8 +11,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.layout import under
 from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.session import lacking
-from raftstorm.harness.system import Held, Status
+from raftstorm.harness.session import unsupported_capabilities
+from raftstorm.harness.system import ReplicaSummary, Status
 from raftstorm.harness.systems.etcd import SYSTEM
 from raftstorm.harness.systems.etcd.system import configuration
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -124,7 +124,7 @@ def test_version() -> None:
 
 
 def test_faults_that_need_the_clock_or_break_the_disk_are_not_for_etcd() -> None:
-    assert set(lacking(SYSTEM)) == {"clocks", "disks"}
+    assert set(unsupported_capabilities(SYSTEM)) == {"clocks", "disks"}
     assert not {"clock", "disk"} & set(build_experiment({"system": "etcd"}).nemesis)
     with pytest.raises(BadInput, match="--system etcd cannot do clock faults: etcd is a Go program"):
         build_experiment({"system": "etcd", "nemesis": "clock,kill"})
@@ -133,7 +133,7 @@ def test_faults_that_need_the_clock_or_break_the_disk_are_not_for_etcd() -> None
 @pytest.mark.parametrize(
     ("indexes", "state"),
     [
-        (["71", "71"], {"the store": Held(71, {"revision": 40, "hash": 1234})}),
+        (["71", "71"], {"the store": ReplicaSummary(71, {"revision": 40, "hash": 1234})}),
         (["71", "72"], None),
         (["71", Error("etcdserver: server stopped")], None),
     ],

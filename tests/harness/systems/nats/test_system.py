@@ -15,7 +15,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node import Node
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.driver.final_states import compare_states, keep_first_conflict
-from raftstorm.harness.system import Held, Status
+from raftstorm.harness.system import ReplicaSummary, Status
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
 from raftstorm.harness.systems.nats.message_store import parse_blocks
 from raftstorm.harness.systems.nats.system import configuration
@@ -49,8 +49,8 @@ STREAM = {"name": "raftstorm", "state": {"messages": 9, "first_seq": 1, "last_se
 GROUP = {"state": "FOLLOWER", "id": "a", "leader": "b", "term": 4, "committed": 12, "applied": 11}
 PEERS = {"peers": {"b": {"name": "n2"}, "c": {"name": "n3"}}}
 OLD = {**STREAM, "cluster": {"leader": "n1"}}
-OLD_HELD = {"the stream": Held(9, {"messages": 9, "first": 1, "last": 9, "hash": ANY})}
-HELD = {"the stream": Held(11, {"messages": 9, "first": 1, "last": 9, "hash": ANY})}
+OLD_HELD = {"the stream": ReplicaSummary(9, {"messages": 9, "first": 1, "last": 9, "hash": ANY})}
+HELD = {"the stream": ReplicaSummary(11, {"messages": 9, "first": 1, "last": 9, "hash": ANY})}
 
 
 def servers(*streams: dict[str, Any]) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.session import Number
+from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
 from raftstorm.harness.systems.raft.client import RaftKeyValue
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -87,7 +87,7 @@ def test_a_numbered_command_is_sent_again_as_it_was() -> None:
 
     async def twice(session: RaftKeyValue) -> Answer:
         number = await session.next_number()
-        assert number == Number("c-1", 1, 9)
+        assert number == CommandId("c-1", 1, 9)
         for _ in range(2):
             await session.numbered(number).enqueue("k", 1)
         return await session.enqueue("k", 2)
@@ -102,7 +102,7 @@ def test_a_command_in_a_session_of_its_own() -> None:
     fake = FakeNode(world, [{"ok": True, "index": 12}, {"ok": True, "index": 13}])
 
     async def alone(session: RaftKeyValue) -> Answer:
-        assert await session.next_number("x") == Number("x", 1, 9)
+        assert await session.next_number("x") == CommandId("x", 1, 9)
         await session.enqueue("k", 1)
         return await session.numbered(await session.next_number("y")).enqueue("k", 2)
 

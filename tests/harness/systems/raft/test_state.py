@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.system import Held, TellsState
+from raftstorm.harness.system import ReplicaSummary, ReportsState
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.raft.test_client import CLOSE, SILENCE, FakeNode, node, refusal
@@ -17,7 +17,7 @@ DIGESTS = {"values": "5f", "objects": "08"}
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        ({"ok": True, "index": 12, "digests": DIGESTS, "more": 1}, {"the log": Held(12, DIGESTS)}),
+        ({"ok": True, "index": 12, "digests": DIGESTS, "more": 1}, {"the log": ReplicaSummary(12, DIGESTS)}),
         (refusal("bad-request", True), {}),
         (refusal("unavailable", True), None),
         ({"ok": True, "index": 12}, None),
@@ -29,7 +29,7 @@ DIGESTS = {"values": "5f", "objects": "08"}
 def test_state(answer: Any, told: Any) -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [answer])
-    assert isinstance(SYSTEM, TellsState)
+    assert isinstance(SYSTEM, ReportsState)
     assert world.run(SYSTEM.state(world, node(), timeout_s=1.0)) == told
     assert fake.requests == [{"id": 1, "op": "state"}]
 

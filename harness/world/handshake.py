@@ -1,4 +1,4 @@
-"""The first words with a server."""
+"""Error handling for the handshake of a new connection."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ class Closable(Protocol):
 
 
 @contextmanager
-def greeting(connection: Closable, *failures: type[Exception]) -> Iterator[None]:
-    """Closes the connection if something goes wrong within. If it broke, or one of these failures was raised, raises
-    Unreachable instead: no request was sent yet."""
+def handshake(connection: Closable, *failures: type[Exception]) -> Iterator[None]:
+    """Close the connection on any error.
+
+    A disconnect or one of `failures` becomes Unreachable, since no request has been sent yet.
+    """
     expected: tuple[type[Exception], ...] = (Disconnected, *failures)
     try:
         yield
