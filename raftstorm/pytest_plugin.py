@@ -18,7 +18,7 @@ import pytest
 
 from raftstorm.testing import Cluster, SessionOver
 
-MOST_REASONS: Final = 3
+SUMMARY_COLUMNS: Final = 80
 
 
 def _options(item: pytest.Item) -> dict[str, Any]:
@@ -118,32 +118,24 @@ def _apply_verdict(item: pytest.Item, *, decides: bool) -> None:
 
 
 def _summarize(cluster: Cluster) -> str:
-    """Summarizes the verdict, its reasons, and how to investigate."""
-    verdict = cluster.stop()
-    reasons = [
-        f"{anomaly['kind']}{f' of {key}' if (key := anomaly.get('key')) is not None else ''}: {anomaly['text']}"
-        for anomaly in verdict.get("anomalies", ())
-    ] or [
-        f"{result['checker']}: {result['reason']}"
+    """Returns the summary that `raftstorm run` prints, after a first line for pytest's one-line report."""
+    from raftstorm.results.headline import headlines
+    from raftstorm.results.sanitize import for_terminal
+    from raftstorm.results.summary import summary
+
+    verdict = {"run": str(cluster.folder), **cluster.stop()}
+    reasons = [failure.title for failure in headlines(verdict)] or [
+        f"{result['checker']} is inconclusive"
         for result in verdict.get("checkers", ())
         if result["verdict"] == "unknown"
     ]
-    if len(reasons) > MOST_REASONS:
-        reasons[MOST_REASONS:] = [f"and {len(reasons) - MOST_REASONS} more, in the report"]
-    if verdict.get("remark"):
-        reasons.append(verdict["remark"])
     report = cluster.folder / "report.html"
-    where = [f"Report: {report}" if report.exists() else f"Run: {cluster.folder}"]
-    from raftstorm.results.replay_command import replay_command
-
-    where.append(f"Replay: {replay_command(cluster.folder)}")
+    lines = [
+        ", ".join([f"raftstorm: {verdict['verdict'].upper()}", *reasons[:1]]),
+        summary(verdict, report if report.exists() else None, width=SUMMARY_COLUMNS),
+    ]
+    if not report.exists():
+        lines.append(f"Run: {cluster.folder}")
     if cluster.is_virtual:
-        where.append(f"To repeat this test: seed={verdict.get('seed')}")
-    # pytest's summary shows only the first line
-    first = ", ".join([f"raftstorm: {verdict['verdict'].upper()}", *reasons[:1]])
-    return "\n  ".join(map(_printable, [first, *reasons[1:], *where]))
-
-
-def _printable(text: str) -> str:
-    """Escapes control characters, since keys and values come from the system under test."""
-    return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
+        lines.append(f"To repeat this test: seed={verdict.get('seed')}")
+    return for_terminal("\n".join(lines))

@@ -1,12 +1,7 @@
-"""Contradictions on the terminal: in words, as a table of their operations, and how those overlap in time.
+"""Explains anomalies in the terminal, with a table of their operations and how those overlap in time.
 
-The timeline shows only order: every call and every answer has its own column, in the order in which they were recorded,
-so two bars overlap exactly if the operations did. A bar without an end is an operation whose answer never came: it may
-take effect at any later time, or never.
-
-    write 1      ├─────┤
-    write 2              ├───────
-    read → 1                 ├─┤
+The timeline shows only order. Every invocation and response has its own column, so two bars overlap exactly if the
+operations did. An open-ended bar is an operation without a response, which may take effect at any later time or never.
 """
 
 from __future__ import annotations
@@ -22,31 +17,31 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, READS, History, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
 from raftstorm.checkers.linearizability.versioned_values import without_versions
+from raftstorm.results.plural import plural
 from raftstorm.results.report.formatting import label, seconds_text
 from raftstorm.results.report.untrusted_values import listing, mappings, plain, shorten, whole
 
-MOST_EXPLAINED: Final = 3
-MOST_OPERATIONS: Final = 30
-NARROWEST: Final = 60
-WIDEST_TIMELINE: Final = 60
+MAX_EXPLAINED: Final = 3
+MAX_OPERATIONS: Final = 30
+MIN_COLUMNS: Final = 60
+MAX_TIMELINE_WIDTH: Final = 60
 
 
 def explain(verdict: Mapping[str, Any], history: History, *, width: int | None = None) -> str:
-    """The first contradictions of a verdict. `width` in columns; None: the terminal's width."""
-    columns = max(width or shutil.get_terminal_size().columns, NARROWEST)
+    """Formats the first anomalies of a verdict. `width` defaults to that of the terminal."""
+    columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     anomalies = mappings(verdict.get("anomalies"))
-    by_index = {operation.invoked: operation for operation in _as_told(history)}
-    told = [
-        _told(number, anomaly, by_index, history, columns)
-        for number, anomaly in enumerate(anomalies[:MOST_EXPLAINED], 1)
+    by_index = {operation.invoked: operation for operation in _display_operations(history)}
+    sections = [
+        _explain_one(number, anomaly, by_index, history, columns)
+        for number, anomaly in enumerate(anomalies[:MAX_EXPLAINED], 1)
     ]
-    more = len(anomalies) - len(told)
-    return "\n\n".join([*told, *([f"and {more} more contradictions"] if more > 0 else [])])
+    more = len(anomalies) - len(sections)
+    return "\n\n".join([*sections, *([f"and {plural(more, 'more anomaly')}"] if more > 0 else [])])
 
 
-def _as_told(history: History) -> Sequence[Operation]:
-    """The operations. If values are [version value], those whose value alone means something are shown with that, and
-    with the version as their log index."""
+def _display_operations(history: History) -> Sequence[Operation]:
+    """Returns the operations, with [version value] pairs split into a value and a log index where that is possible."""
     if any(operation.f not in (*READS, "write", "put", "cas") for operation in history.operations):
         return history.operations
     try:
@@ -55,7 +50,7 @@ def _as_told(history: History) -> Sequence[Operation]:
         return history.operations
 
 
-def _told(
+def _explain_one(
     number: int, anomaly: Mapping[str, Any], by_index: Mapping[int, Operation], history: History, columns: int
 ) -> str:
     key = f" of {plain(anomaly['key'], 40)}" if anomaly.get("key") is not None else ""
@@ -63,21 +58,21 @@ def _told(
     indexes = [whole(index) for index in listing(anomaly.get("operations"))]
     found = [by_index[index] for index in indexes if index is not None and index in by_index]
     operations = sorted(found, key=lambda operation: operation.invoked)
-    versions = " version " in str(anomaly.get("text"))  # then they are the evidence
-    shown = _shown(operations[:MOST_OPERATIONS], history, versions)
+    versions = " version " in str(anomaly.get("text"))  # show versions only if the explanation refers to them
+    shown = _table(operations[:MAX_OPERATIONS], history, versions)
     parts = [textwrap.fill(head, columns, subsequent_indent="   "), *shown]
-    left_out = len(operations) - MOST_OPERATIONS
-    return "\n\n".join([*parts, *([f"   and {left_out} more operations"] if left_out > 0 else [])])
+    left_out = len(operations) - MAX_OPERATIONS
+    return "\n\n".join([*parts, *([f"   and {plural(left_out, 'more operation')}"] if left_out > 0 else [])])
 
 
-def _shown(operations: Sequence[Operation], history: History, versions: bool) -> list[str]:
+def _table(operations: Sequence[Operation], history: History, versions: bool) -> list[str]:
     if not operations:
         return []
-    headers = ["line", "event", "process", "key", "operation", "called", "answered"]
+    headers = ["line", "event", "process", "key", "operation", "invoked", "completed"]
     rows = [_row(operation, history, versions) for operation in operations]
-    kept = [place for place in range(len(headers)) if any(row[place] for row in rows)]
-    cells = [[row[place] for place in kept] for row in rows]
-    table = tabulate(cells, headers=[headers[place] for place in kept], disable_numparse=True).split("\n")
+    kept = [position for position in range(len(headers)) if any(row[position] for row in rows)]
+    cells = [[row[position] for position in kept] for row in rows]
+    table = tabulate(cells, headers=[headers[position] for position in kept], disable_numparse=True).split("\n")
     bars = ["order in time", "-" * max(map(len, timeline(operations))), *timeline(operations)]
     wide = max(map(len, table))
     lines = [f"{line:{wide}}  {bar}".rstrip() for line, bar in zip(table, bars, strict=True)]
@@ -85,26 +80,26 @@ def _shown(operations: Sequence[Operation], history: History, versions: bool) ->
 
 
 def _row(operation: Operation, history: History, versions: bool) -> list[str]:
-    answered = operation.completion if operation.returned < PENDING else None
-    version = answered.log_index if versions and answered is not None else None
-    told = shorten(label(operation), 40) + ("" if version is None else f" (version {version})")
+    completion = operation.completion if operation.returned < PENDING else None
+    version = completion.log_index if versions and completion is not None else None
+    description = shorten(label(operation), 40) + ("" if version is None else f" (version {version})")
     return [
         str(history.line_of(operation.invoked)),
         str(operation.invoked),
         str(operation.process),
         "" if operation.key is None else plain(operation.key, 20),
-        told,
+        description,
         f"{seconds_text(operation.invoke.time)} s" if history.timed else "",
-        ("never" if answered is None else f"{seconds_text(answered.time)} s") if history.timed else "",
+        ("never" if completion is None else f"{seconds_text(completion.time)} s") if history.timed else "",
     ]
 
 
 def timeline(operations: Sequence[Operation]) -> list[str]:
-    """A bar for each operation."""
+    """Returns a text bar for each operation."""
     ends = {operation.returned for operation in operations if operation.returned < PENDING}
     events = sorted({operation.invoked for operation in operations} | ends)
-    step = max(1, min(4, WIDEST_TIMELINE // len(events)))
-    at = {event: place * step for place, event in enumerate(events)}
+    step = max(1, min(4, MAX_TIMELINE_WIDTH // len(events)))
+    at = {event: position * step for position, event in enumerate(events)}
     return [_bar(operation, at, len(events) * step) for operation in operations]
 
 

@@ -1,7 +1,6 @@
-"""What people say about a run: comments.jsonl in its folder, a line for each comment, so that it travels with the run.
+"""Review comments on a run, stored in its directory as comments.jsonl so that they are copied along with it.
 
-Lines are only ever added, by one writer at a time. The lock is one that also holds between machines that share a
-folder.
+The file is append-only. Writers take a POSIX record lock, which also works on a network file system.
 """
 
 from __future__ import annotations
@@ -20,31 +19,31 @@ from raftstorm.results.errors import StoreError
 from raftstorm.results.sanitize import encodable, to_json
 
 FILE: Final = "comments.jsonl"
-LONGEST: Final = 10_000
-LONGEST_NAME: Final = 80
-MOST_BYTES: Final = 16 * 1024 * 1024
-"""Of the file: it may come from anywhere."""
+MAX_TEXT: Final = 10_000
+MAX_NAME: Final = 80
+MAX_BYTES: Final = 16 * 1024 * 1024
+"""The limit on the file's size, since a run directory is untrusted."""
 
 
 class Comment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """About the whole run, unless it is pinned to a stretch of time, an operation, or both."""
+    """A comment on the whole run, or pinned to a time range, an operation, or both."""
 
     at: str
-    """When it was said: ISO 8601 in UTC."""
+    """The time of writing, as ISO 8601 in UTC."""
     by: str = ""
     text: str
     from_s: float | None = None
-    """Seconds of the run, as in its report."""
+    """The start of the pinned range, in seconds of run time."""
     to_s: float | None = None
     operation: int | None = None
-    """The index of its first event in the history."""
+    """The event index of the pinned operation's invocation."""
 
 
 def read_comments(run: Path) -> list[Comment]:
-    """In the order in which they were written. Lines that are none are passed over."""
+    """Returns the comments in the order in which they were written, skipping malformed lines."""
     try:
         with os.fdopen(os.open(run / FILE, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
-            content = file.read(MOST_BYTES)
+            content = file.read(MAX_BYTES)
     except OSError:
         return []
     return [comment for line in content.splitlines() if (comment := _comment(line)) is not None]
@@ -66,12 +65,12 @@ def add_comment(
     to_s: float | None = None,
     operation: int | None = None,
 ) -> Comment:
-    """Raises StoreError."""
+    """Appends a comment and returns it. Raises StoreError."""
     text, by = text.replace("\r\n", "\n").strip(), " ".join(by.split())
     if not text:
-        raise StoreError("A comment needs some text.")
-    if len(text) > LONGEST or len(by) > LONGEST_NAME:
-        raise StoreError(f"A comment has at most {LONGEST:,} characters, and a name {LONGEST_NAME}.")
+        raise StoreError("The comment is empty.")
+    if len(text) > MAX_TEXT or len(by) > MAX_NAME:
+        raise StoreError(f"A comment is limited to {MAX_TEXT:,} characters, and a name to {MAX_NAME}.")
     comment = Comment(
         at=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
         by=encodable(by),
@@ -85,7 +84,7 @@ def add_comment(
     except OSError as error:
         raise StoreError(f"{run / FILE} cannot be written: {error.strerror}.") from error
     with suppress(OSError):
-        os.utime(run)  # by which the index sees that something has changed
+        os.utime(run)  # the run index detects changes by the directory's mtime
     return comment
 
 
@@ -93,11 +92,11 @@ def _append(path: Path, line: bytes) -> None:
     while True:
         with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o666), "r+b", 0) as file:
             fcntl.lockf(file, fcntl.LOCK_EX)
-            if not _is_still(path, file.fileno()):
-                continue  # whoever copies folders has put another file in its place meanwhile
+            if not _is_same_file(path, file.fileno()):
+                continue  # the file was replaced while we waited for the lock
             size = file.seek(0, os.SEEK_END)
             if size and os.pread(file.fileno(), 1, size - 1) != b"\n":
-                line = b"\n" + line  # the last writer was cut off
+                line = b"\n" + line  # the previous writer was interrupted
             if os.write(file.fileno(), line) < len(line):
                 os.ftruncate(file.fileno(), size)
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -105,7 +104,7 @@ def _append(path: Path, line: bytes) -> None:
             return
 
 
-def _is_still(path: Path, descriptor: int) -> bool:
+def _is_same_file(path: Path, descriptor: int) -> bool:
     try:
         return os.path.samestat(os.stat(path), os.fstat(descriptor))
     except FileNotFoundError:

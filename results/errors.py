@@ -1,11 +1,11 @@
-"""Errors of the store."""
+"""Errors raised by the run store."""
 
 from __future__ import annotations
 
 
 class StoreError(Exception):
-    """A run folder cannot be created, found or read. `str(error)` is one sentence."""
+    """A run directory cannot be created, found or read. The message is one sentence."""
 
 
 class TooNew(StoreError):
-    """A run folder was written in a format that this version does not know."""
+    """A run directory was written in a newer format than this version supports."""

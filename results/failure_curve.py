@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.format_versions import why_unread
+from raftstorm.results.format_versions import unsupported_format
 from raftstorm.results.store import write_atomically
 
 FILE: Final = "pinpoint.json"
@@ -71,7 +71,7 @@ def read_curve(run: Path) -> Curve | None:
         return None
     try:
         content = msgspec.json.decode(path.read_bytes(), type=dict[str, object])
-        if why := why_unread(str(path), content.get("format"), FORMAT, content.get("version")):
+        if why := unsupported_format(str(path), content.get("format"), FORMAT, content.get("version")):
             raise StoreError(why)
         return msgspec.convert(content, Curve)
     except OSError as error:

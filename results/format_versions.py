@@ -1,7 +1,7 @@
-"""Formats of stored files have version numbers, so that a reader knows what it cannot read.
+"""Checks the format version of stored files.
 
-The number goes up if an older reader would misread the file. Additions do not change it, since readers ignore what they
-do not know. A file without a number was written by raftstorm 0.1.0, and counts as 0.
+The version increases only if an older reader would misread the file. New fields do not change it, since readers ignore
+unknown ones. A file without a version was written by raftstorm 0.1.0 and counts as 0.
 """
 
 from __future__ import annotations
@@ -10,17 +10,19 @@ from typing import Any
 
 from raftstorm.results.report.untrusted_values import plain
 
-MOST_CHARACTERS = 40
-"""Of a version: it comes from a file that anybody may have written."""
+MAX_CHARACTERS = 40
+"""The limit on a displayed version string, which comes from an untrusted file."""
 
 
-def why_unread(what: str, number: Any, newest: int, writer: Any) -> str | None:
-    """A sentence about a file whose format is newer than `newest`; None if it can be read. `number` and `writer`: the
-    format and the raftstorm version that the file names, None if it does not."""
+def unsupported_format(what: str, number: Any, newest: int, writer: Any) -> str | None:
+    """Returns an error message if the file's format `number` is newer than `newest`, and otherwise None.
+
+    `writer` is the raftstorm version that the file names, if any.
+    """
     if number is None or (isinstance(number, int) and number <= newest):
         return None
     return f"{what} was written by {written_by(writer)} in a format that this version cannot read: upgrade raftstorm."
 
 
 def written_by(version: Any) -> str:
-    return "another version of raftstorm" if version is None else f"raftstorm {plain(version, MOST_CHARACTERS)}"
+    return "another version of raftstorm" if version is None else f"raftstorm {plain(version, MAX_CHARACTERS)}"

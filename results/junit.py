@@ -1,10 +1,10 @@
-"""junit.xml: the verdict for CI systems, with one test case for each checker.
+"""Writes junit.xml, with one test case for each checker.
 
-CI systems identify a test by its own name and that of its class, and thus know what is new, fixed or flaky. So both
-stay the same from run to run: whatever differs (name, seed, folder) is in the properties.
+CI systems identify a test by its name and class name, to detect new, fixed and flaky tests. Both therefore stay the
+same between runs, and whatever varies goes into the properties.
 
-Invalid is a failure, with the anomalies as its text. Unknown is an error and not a skipped test: a run that proves
-nothing must not look green.
+An invalid result is a failure. An unknown result is an error rather than a skip, so that an inconclusive run is not
+green.
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from xml.etree import ElementTree
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.errors import StoreError
-from raftstorm.results.report.formatting import NOT_APPLICABLE, interrupted_words, outcome
+from raftstorm.results.replay_command import replay_command
+from raftstorm.results.report.formatting import NOT_APPLICABLE, interrupted_text, outcome
 from raftstorm.results.report.untrusted_values import mapping, mappings, plain
 from raftstorm.results.store import RunFolder, write_atomically
 
-MOST_ANOMALIES: Final = 50
+MAX_ANOMALIES: Final = 50
 _NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
 def write_junit(run_folder: Path) -> Path:
-    """Writes junit.xml beside verdict.json, from that file. A run that was not judged gets one test case that says
-    so."""
+    """Converts a run's verdict.json to junit.xml. An unchecked run gets a single test case with an error."""
     folder = RunFolder(Path(run_folder))
     try:
         verdict = folder.verdict()
     except StoreError as error:
-        verdict = _unjudged(str(error))
-    name = lasting_name(folder)
-    write_atomically(folder.junit_path, junit(name, verdict or _unjudged("The run was not judged.")))
+        verdict = _unchecked(str(error))
+    name = suite_name(folder)
+    write_atomically(folder.junit_path, junit(name, verdict or _unchecked("The run was not checked.")))
     return folder.junit_path
 
 
-def lasting_name(folder: RunFolder) -> str:
-    """The name that the user gave the run, otherwise that of its system."""
+def suite_name(folder: RunFolder) -> str:
+    """Returns a suite name that is stable between runs: the run's explicit name, or else that of its system."""
     try:
         options = mapping(folder.run().get("options"))
     except StoreError:
@@ -49,22 +49,22 @@ def lasting_name(folder: RunFolder) -> str:
 
 
 def junit(name: str, verdict: Mapping[str, Any]) -> bytes:
-    """The document. `name`: what the run shares with others like it."""
+    """Returns the XML document for a suite called `name`."""
     results = verdict.get("checkers") or []
-    bad = [result.get("verdict") for result in results]
+    verdicts = [result.get("verdict") for result in results]
     suite = ElementTree.Element(
         "testsuite",
         name=clean(f"raftstorm {name}"),
         tests=str(len(results)),
-        failures=str(bad.count(Verdict.INVALID)),
-        errors=str(sum(word not in (Verdict.INVALID, Verdict.VALID) for word in bad)),
+        failures=str(verdicts.count(Verdict.INVALID)),
+        errors=str(sum(word not in (Verdict.INVALID, Verdict.VALID) for word in verdicts)),
         skipped=str(sum(outcome(result) == NOT_APPLICABLE for result in results)),
         time=clean(verdict.get("seconds", 0)),
     )
     _properties(suite, verdict)
-    whys = _whys(verdict)
+    causes = _causes_by_checker(verdict)
     for result in results:
-        _case(suite, name, result, whys)
+        _case(suite, name, result, causes)
     suites = ElementTree.Element("testsuites")
     suites.append(suite)
     ElementTree.indent(suites)
@@ -72,7 +72,7 @@ def junit(name: str, verdict: Mapping[str, Any]) -> bytes:
     return text + b"\n"
 
 
-def _unjudged(reason: str) -> dict[str, Any]:
+def _unchecked(reason: str) -> dict[str, Any]:
     return {"checkers": [{"checker": "verdict", "verdict": Verdict.UNKNOWN, "reason": reason}]}
 
 
@@ -80,32 +80,37 @@ def _properties(suite: ElementTree.Element, verdict: Mapping[str, Any]) -> None:
     properties = ElementTree.SubElement(suite, "properties")
     for name in ("verdict", "seed", "run"):
         ElementTree.SubElement(properties, "property", name=name, value=clean(verdict.get(name)))
-    if early := interrupted_words(verdict.get("interrupted")):
+    if verdict.get("run"):
+        command = replay_command(Path(str(verdict["run"])))
+        ElementTree.SubElement(properties, "property", name="replay", value=clean(command))
+    if early := interrupted_text(verdict.get("interrupted")):
         ElementTree.SubElement(properties, "property", name="interrupted", value=early)
     for cause in (stored(verdict) or ())[:1]:
         ElementTree.SubElement(properties, "property", name="cause", value=clean(cause.text))
 
 
-def _whys(verdict: Mapping[str, Any]) -> dict[str, str]:
-    """Checker -> the cause of the first of its anomalies that has one."""
+def _causes_by_checker(verdict: Mapping[str, Any]) -> dict[str, str]:
+    """Maps each checker to the first known cause among its anomalies."""
     anomalies = mappings(verdict.get("anomalies"))
     found: dict[str, str] = {}
     for cause in stored(verdict) or ():
-        for place in cause.anomalies:
-            if cause.rule and place < len(anomalies):
-                found.setdefault(clean(anomalies[place].get("checker")), clean(cause.text))
+        for position in cause.anomalies:
+            if cause.rule and position < len(anomalies):
+                found.setdefault(clean(anomalies[position].get("checker")), clean(cause.text))
     return found
 
 
-def _case(suite: ElementTree.Element, name: str, result: Mapping[str, Any], whys: Mapping[str, str]) -> None:
+def _case(suite: ElementTree.Element, name: str, result: Mapping[str, Any], causes: Mapping[str, str]) -> None:
     checker = clean(result.get("checker", "checker"))
     seconds = clean(result.get("seconds") or 0)
     case = ElementTree.SubElement(suite, "testcase", classname=clean(f"raftstorm.{name}"), name=checker, time=seconds)
     anomalies = [anomaly for anomaly in result.get("anomalies") or [] if isinstance(anomaly, dict)]
     if result.get("verdict") == Verdict.INVALID:
         message = clean(anomalies[0].get("text")) if anomalies else "invalid"
-        why = f"Why: {whys[checker]}\n" if checker in whys else ""
-        ElementTree.SubElement(case, "failure", type=_kind(anomalies), message=message).text = why + _told(anomalies)
+        cause_line = f"Cause: {causes[checker]}\n" if checker in causes else ""
+        ElementTree.SubElement(case, "failure", type=_kind(anomalies), message=message).text = (
+            cause_line + _failure_text(anomalies)
+        )
     elif result.get("verdict") != Verdict.VALID:
         reason = clean(result.get("reason") or "unknown, without a reason")
         ElementTree.SubElement(case, "error", type="unknown", message=reason).text = reason
@@ -117,10 +122,10 @@ def _kind(anomalies: list[dict[str, Any]]) -> str:
     return clean(anomalies[0].get("kind")) if anomalies else "invalid"
 
 
-def _told(anomalies: list[dict[str, Any]]) -> str:
-    lines = [_anomaly(anomaly) for anomaly in anomalies[:MOST_ANOMALIES]]
-    if len(anomalies) > MOST_ANOMALIES:
-        lines.append(f"... and {len(anomalies) - MOST_ANOMALIES} more")
+def _failure_text(anomalies: list[dict[str, Any]]) -> str:
+    lines = [_anomaly(anomaly) for anomaly in anomalies[:MAX_ANOMALIES]]
+    if len(anomalies) > MAX_ANOMALIES:
+        lines.append(f"... and {len(anomalies) - MAX_ANOMALIES} more")
     return "\n".join(lines)
 
 
@@ -131,5 +136,5 @@ def _anomaly(anomaly: Mapping[str, Any]) -> str:
 
 
 def clean(value: Any) -> str:
-    """Text without the characters that XML cannot hold."""
+    """Replaces the characters that XML cannot represent."""
     return _NOT_XML.sub("\ufffd", str(value))

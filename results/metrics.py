@@ -21,7 +21,7 @@ FAILOVER: Final = "failover"
 _CLIENT_PHASES: Final = ("main", "healing", "final reads")
 
 
-def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
+def extract_metrics(verdict: Mapping[str, Any]) -> dict[str, float]:
     """Extract the available metrics from the content of a verdict.json."""
     found = {
         THROUGHPUT: _throughput(verdict),
@@ -35,7 +35,7 @@ def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
     return {name: round(value, 4) for name, value in found.items() if value is not None}
 
 
-def figure_label(name: str) -> str:
+def metric_label(name: str) -> str:
     """Return the display name of a metric. The names themselves are stored in journals and cannot change."""
     if name.startswith(RECOVERY):
         return f"recovery time after {name.removeprefix(RECOVERY)}"
@@ -43,11 +43,11 @@ def figure_label(name: str) -> str:
 
 
 def _throughput(verdict: Mapping[str, Any]) -> float | None:
-    answered = number(mapping(verdict.get("operations")).get("ok"))
+    succeeded = number(mapping(verdict.get("operations")).get("ok"))
     phases = [phase for phase in mappings(verdict.get("phases")) if phase.get("name") in _CLIENT_PHASES]
     spans = [((number(phase.get("end")) or 0) - (number(phase.get("begin")) or 0)) / 1e9 for phase in phases]
     seconds = sum(span for span in spans if span > 0)
-    return None if answered is None or not seconds else answered / seconds
+    return None if succeeded is None or not seconds else succeeded / seconds
 
 
 def _latency(verdict: Mapping[str, Any], quantile: str) -> float | None:

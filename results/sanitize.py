@@ -1,5 +1,5 @@
-"""Foreign text on its way out: to terminals, which obey control characters, and to files and streams, which cannot hold
-every character. Unsafe characters become visible escapes, so that nothing is lost and nothing is obeyed.
+"""Sanitizes untrusted text for terminals, which interpret control characters, and for files, which cannot encode every
+character. Unsafe characters become visible escapes, so no information is lost.
 """
 
 from __future__ import annotations
@@ -10,27 +10,27 @@ from typing import Any, Final
 import msgspec
 
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]")
-"""Control characters, characters that change the direction of the text around them, and single surrogates."""
+"""Matches control characters, bidirectional overrides and lone surrogates."""
 
 
 def printable(text: str) -> str:
-    """One line, without anything that a terminal or a page would obey."""
+    """Escapes line breaks and every character that a terminal or browser would interpret."""
     return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def for_terminal(text: str, encoding: str | None = None) -> str:
-    """Lines that can be shown. `encoding`: the terminal's, which may have few characters; None: it has all."""
+    """Escapes unsafe characters except line breaks, and those that the terminal's `encoding` cannot represent."""
     safe = "\n".join(map(printable, text.split("\n")))
     return safe.encode(encoding, "backslashreplace").decode(encoding) if encoding else safe
 
 
 def encodable(text: str) -> str:
-    """Text that UTF-8 can represent. File names that are not UTF-8 arrive as single surrogates."""
+    """Escapes lone surrogates, which appear in file names that are not valid UTF-8."""
     return text.encode("utf-8", "backslashreplace").decode()
 
 
 def to_json(value: Any) -> bytes:
-    """A JSON value with safe text in all its parts."""
+    """Encodes a value as JSON, escaping lone surrogates in all its strings."""
     try:
         return msgspec.json.encode(value)
     except UnicodeEncodeError:

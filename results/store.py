@@ -1,16 +1,16 @@
-"""The store: one folder for each run, with everything that a reviewer needs.
+"""The run store: one directory per run, with everything needed to review or replay it.
 
-    run.json       the whole experiment: options, seed, versions, nodes, phases; `format` is that of the whole folder
-    schedule.toml  the timeline of a run that was given one (docs/guides/schedules.md)
+    run.json       options, seed, versions, nodes and phases; `format` is the version of the whole directory
+    schedule.toml  the fault schedule, if the run had one (docs/guides/schedules.md)
     history.jsonl  every event, appended as it happened (docs/reference/history-format.md)
-    status.jsonl   what the monitor saw of each node: term, role, leader, indexes, clock offset
-    messages.jsonl messages between the nodes, if somebody recorded them (docs/reference/messages-format.md)
+    status.jsonl   the monitor's polls of each node: term, role, leader, indexes, clock offset
+    messages.jsonl messages between the nodes, if they were recorded (docs/reference/messages-format.md)
     nodes/NAME/    each node's logs and trace.jsonl
     verdict.json   the checkers' results: the object that --json prints
-    report.html    the same for people; junit.xml for CI systems; harness.log for harness troubles
+    report.html    the report; junit.xml is for CI systems, and harness.log lists harness errors
 
-A folder is readable at any moment: the history is appended line by line, and everything else is written beside its
-place and renamed into it. So a run that was killed is a run folder without verdict.json, and can still be judged.
+A directory is readable at any moment: the history is appended line by line, and all other files are replaced
+atomically. A killed run therefore only lacks verdict.json, and can still be checked.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from raftstorm.results.errors import StoreError, TooNew
-from raftstorm.results.format_versions import why_unread
+from raftstorm.results.format_versions import unsupported_format
 from raftstorm.results.sanitize import to_json
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 DEFAULT_ROOT: Final = Path("results/runs")
 LATEST: Final = "latest"
 FORMAT: Final = 1
-"""For run folders (formats.py)."""
+"""The format version of run directories (see format_versions.py)."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 
 
@@ -78,24 +78,24 @@ class RunFolder:
         return self.path / "nodes" / node
 
     def run(self) -> dict[str, Any]:
-        """run.json. Raises StoreError, and TooNew if this version cannot read the folder."""
+        """Reads run.json. Raises StoreError, or TooNew if the format is unsupported."""
         run = _read_object(self.path / "run.json")
-        if why := why_unread(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
-            raise TooNew(why)
+        if message := unsupported_format(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
+            raise TooNew(message)
         return run
 
     def verdict(self) -> dict[str, Any] | None:
-        """verdict.json, or None for a run that was not judged. Raises StoreError."""
+        """Reads verdict.json, or returns None if the run was not checked. Raises StoreError."""
         path = self.path / "verdict.json"
         return _read_object(path) if path.exists() else None
 
     def history(self) -> History:
-        """Raises StoreError if there is none, and HistoryError if it is not a history."""
+        """Raises StoreError if the history is missing, and HistoryError if it is malformed."""
         try:
             data = self.history_path.read_bytes()
         except OSError as error:
             raise StoreError(f"{self.history_path} cannot be read: {error.strerror}.") from error
-        from raftstorm.checkers.history import decode  # which needs numpy: most commands read no history
+        from raftstorm.checkers.history import decode  # imports numpy, which most commands do not need
 
         return decode(data)
 
@@ -108,7 +108,7 @@ class RunFolder:
         return {file.parent.name: list(_read_lines(file)) for file in files}
 
     def logs(self) -> dict[str, str]:
-        """What each node's server logged."""
+        """Maps each node to the text of its server log."""
         files = sorted(self.path.glob("nodes/*/node.log"))
         return {file.parent.name: file.read_text("utf-8", "replace") for file in files}
 
@@ -119,19 +119,19 @@ class RunFolder:
         self._save("verdict.json", verdict)
 
     def discard_if_empty(self) -> None:
-        """Removes the folder of a run that ended before anything was recorded, so that its name is free again."""
+        """Removes the directory if nothing was recorded, which frees the run's name."""
         if not self.history_path.exists() and not any((self.path / "nodes").iterdir()):
             self.discard()
 
     def discard(self) -> None:
-        """Removes the folder."""
+        """Removes the directory."""
         shutil.rmtree(self.path, ignore_errors=True)
         latest = self.path.parent / LATEST
         if latest.is_symlink() and os.readlink(latest) == self.name:
             latest.unlink()
 
     def schedule(self) -> str:
-        """The run's schedule. Raises StoreError if it has none."""
+        """Reads schedule.toml. Raises StoreError if there is none."""
         path = self.path / "schedule.toml"
         try:
             return path.read_text("utf-8")
@@ -146,26 +146,26 @@ class RunFolder:
 
 
 def write_atomically(path: Path, data: bytes) -> None:
-    """Readers see the old content or the new, never a part. Raises StoreError.
+    """Replaces a file so that readers never see partial content. Raises StoreError.
 
-    A link remains a link: the file that it names is written. Something that is not a regular file (a pipe, a device) is
-    written to."""
+    A symbolic link is followed, and a pipe or device is written to directly.
+    """
     path = path.resolve()
-    beside = path.with_name(f".{path.name}.{os.getpid()}.part")
+    temporary = path.with_name(f".{path.name}.{os.getpid()}.part")
     try:
         if path.exists() and not path.is_file() and not path.is_dir():
             path.write_bytes(data)
             return
-        beside.write_bytes(data)
-        beside.replace(path)
+        temporary.write_bytes(data)
+        temporary.replace(path)
     except OSError as error:
         with suppress(OSError):
-            beside.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
         raise StoreError(f"{path} cannot be written: {error.strerror}.") from error
 
 
 def make_folder(path: Path) -> None:
-    """With those above it. Raises StoreError."""
+    """Creates a directory and its parents. Raises StoreError."""
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -173,7 +173,7 @@ def make_folder(path: Path) -> None:
 
 
 def create(root: Path, name: str) -> RunFolder:
-    """Creates a new run's folder. Raises StoreError if the name is taken or the place cannot be written."""
+    """Creates the directory of a new run. Raises StoreError if the name is taken or `root` is not writable."""
     if not _NAME.fullmatch(name) or name == LATEST:
         raise StoreError(
             f"{name!r} cannot be a run's name: use letters, digits, dots, dashes and underscores, but not {LATEST!r}."
@@ -198,23 +198,22 @@ def create(root: Path, name: str) -> RunFolder:
 
 
 def point_latest(root: Path, name: str) -> None:
-    """A link for people. Anything else with that name belongs to somebody else, and stays; `find` does not need the
-    link."""
-    latest, beside = root / LATEST, root / f".{LATEST}.{os.getpid()}"
+    """Updates the `latest` convenience link, unless the user has put something else under that name."""
+    latest, temporary = root / LATEST, root / f".{LATEST}.{os.getpid()}"
     if os.path.lexists(latest) and not _is_ours(latest):
         return
     with suppress(OSError):  # the file system may not support links
-        beside.symlink_to(name)
-        beside.replace(latest)
+        temporary.symlink_to(name)
+        temporary.replace(latest)
 
 
 def _is_ours(latest: Path) -> bool:
-    """Whether the link is ours: then it names a run beside it."""
+    """Returns True for a link to a sibling directory, as `point_latest` creates."""
     return latest.is_symlink() and _NAME.fullmatch(os.readlink(latest)) is not None
 
 
 def find(root: Path, run: str) -> RunFolder:
-    """A run by its folder or its name. Raises TooNew, and StoreError with the names that exist."""
+    """Finds a run by its path or name. Raises StoreError or TooNew."""
     for path in (Path(run), root / run):
         if is_run(path):
             return _readable(path)
@@ -229,8 +228,7 @@ def find(root: Path, run: str) -> RunFolder:
 
 
 def _readable(path: Path) -> RunFolder:
-    """Raises TooNew here, since some commands read only other files of the folder. Other damage to run.json is reported
-    by those who need the file."""
+    """Checks the format version early, since some commands never read run.json. Other errors surface on use."""
     folder = RunFolder(path.resolve())
     try:
         folder.run()
@@ -242,23 +240,22 @@ def _readable(path: Path) -> RunFolder:
 
 
 def list_runs(root: Path) -> Sequence[RunFolder]:
-    """Oldest first, by creation time."""
+    """Returns the runs in `root`, oldest first."""
     if not root.is_dir():
         return []
     folders = [path for path in root.iterdir() if path.is_dir() and not path.is_symlink()]
-    return [RunFolder(path) for path in sorted(filter(is_run, folders), key=made_ns)]
+    return [RunFolder(path) for path in sorted(filter(is_run, folders), key=created_ns)]
 
 
 def is_run(path: Path) -> bool:
-    """Whether a folder is a run's."""
     return any((path / file).is_file() for file in ("run.json", "history.jsonl"))
 
 
-def made_ns(path: Path) -> int:
-    """When a run's folder was made."""
-    for place in (path / "nodes", path):  # copies and CI artefacts may lack empty folders
-        with suppress(OSError):  # and somebody may be removing one
-            return place.stat().st_ctime_ns
+def created_ns(path: Path) -> int:
+    """Returns when a run directory was created."""
+    for candidate in (path / "nodes", path):  # copies and CI artefacts may lack empty folders
+        with suppress(OSError):  # the run may be deleted concurrently
+            return candidate.stat().st_ctime_ns
     return 0
 
 
@@ -268,7 +265,7 @@ def _read_object(path: Path) -> dict[str, Any]:
     except OSError as error:
         raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
-        raise StoreError(f"{path} is not what raftstorm wrote: {error}.") from error
+        raise StoreError(f"{path} is malformed: {error}.") from error
 
 
 def _read_lines(path: Path) -> Iterator[dict[str, Any]]:
@@ -280,4 +277,4 @@ def _read_lines(path: Path) -> Iterator[dict[str, Any]]:
             try:
                 yield decoder.decode(line)
             except msgspec.MsgspecError:
-                continue  # cut off when its writer was killed
+                continue  # truncated because the writer was killed

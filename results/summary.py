@@ -1,207 +1,182 @@
-"""The end of a run, on the terminal: verdict, contradictions and tables, fitted to its width."""
+"""The terminal summary of a run. It leads with the result, and fits on a screen of 80 by 24 characters."""
 
 from __future__ import annotations
 
 import shutil
 import textwrap
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from tabulate import tabulate
-
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.availability import RECOVERY, availability, by_kind, gap_text, share_text
-from raftstorm.results.cause.verdict_json import stored
+from raftstorm.results import availability
+from raftstorm.results.headline import headlines
+from raftstorm.results.plural import plural
 from raftstorm.results.replay_command import replay_command
-from raftstorm.results.report.formatting import SYMBOLS, interrupted_words, outcome, worst_first
+from raftstorm.results.report.formatting import NOT_APPLICABLE, NOT_PROVEN, SYMBOLS, interrupted_text, outcome
 from raftstorm.results.report.reads import Mode, modes
-from raftstorm.results.report.untrusted_values import mapping, mappings, plain
+from raftstorm.results.report.untrusted_values import mapping, mappings, number, plain, whole
+from raftstorm.results.summary_tables import tables
 
-MOST_ANOMALIES: Final = 3
-NARROWEST: Final = 60
-NARROWEST_REASON: Final = 16
-CUT: Final = "The last line of the history is incomplete: it was left out."
-UNTIMED: Final = "The file has no times: in the seconds shown, each event counts as a millisecond."
+MAX_LINES: Final = 24
+MIN_COLUMNS: Final = 60
+MAX_FAILURES: Final = 3
+LABEL_WIDTH: Final = 14
+TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
+UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
+
+Field = tuple[str, str]
+"""A label and its text."""
 
 
-def summary(verdict: Mapping[str, Any], report: Path | None = None, *, width: int | None = None) -> str:
-    """Text for people, from the content of verdict.json. `width` in columns; None: the terminal's width."""
-    columns = max(width or shutil.get_terminal_size().columns, NARROWEST)
-    parts = [
-        _headline(verdict),
-        *_why_invalid(verdict, columns),
-        *_contradictions(verdict, columns, report),
-        _checkers(mappings(verdict.get("checkers")), columns),
-        _read_modes(modes(verdict), columns),
-        _operations(mapping(verdict.get("operations"))),
-        _faults(mappings(verdict.get("faults")), columns),
-        _recovery(by_kind(availability(verdict))),
-        _served(mappings(availability(verdict).get("workloads"))),
-        _latencies(mappings(verdict.get("latencies"))),
-        CUT if verdict.get("history_cut") else "",
+def summary(
+    verdict: Mapping[str, Any], report: Path | None = None, *, width: int | None = None, verbose: bool = False
+) -> str:
+    """Formats the content of a verdict.json. `width` defaults to that of the terminal.
+
+    With `verbose`, tables replace the statistics and nothing is shortened.
+    """
+    columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
+    status, footer = _status(verdict), _footer(verdict, report)
+    findings = _wrap([*_findings(verdict), *_notes(verdict)], columns)
+    if verbose:
+        body = [_join(findings), *tables(verdict, columns)]
+    else:
+        statistics = _wrap([field for field in _statistics(verdict) if field[1]], columns)
+        # Paths and commands are never wrapped or shortened, so that they can be copied.
+        fixed = sum(-(-len(line) // columns) for line in (status, *footer))
+        _shorten(findings, statistics, MAX_LINES - fixed - sum(map(bool, (findings, statistics, footer))), columns)
+        body = [_join(findings), _join(statistics)]
+    return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
+
+
+def _status(verdict: Mapping[str, Any]) -> str:
+    word = plain(verdict.get("verdict") or "not checked", 20)
+    caveat = f" ({plain(verdict['caveat'], 80)})" if verdict.get("caveat") and word == Verdict.VALID else ""
+    seed = f"seed {plain(verdict['seed'], 40)}" if verdict.get("seed") is not None else ""
+    parts = [f"{SYMBOLS.get(word, '?')} {word.upper()}{caveat}", interrupted_text(verdict.get("interrupted")), seed]
+    run = verdict.get("run") or verdict.get("source")
+    model = (
+        f", {plain(verdict.get('format'), 40)} checked as {plain(verdict['model'], 40)}" if verdict.get("model") else ""
+    )
+    return f"{', '.join(filter(None, parts))}{f': {plain(run)}' if run else ''}{model}"
+
+
+def _findings(verdict: Mapping[str, Any]) -> Iterator[Field]:
+    """Yields the failures, or else the reasons why the run is inconclusive or its pass is not proven."""
+    failures = headlines(verdict)
+    for failure in failures[:MAX_FAILURES]:
+        yield "Anomaly", failure.sentence
+        if failure.cause:
+            yield "Cause", failure.cause_text
+    if len(failures) > MAX_FAILURES:
+        yield "", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}"
+    labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
+    for kind, label in labels.items() if not failures else ():
+        results = [result for result in mappings(verdict.get("checkers")) if outcome(result) == kind]
+        for result in results[:MAX_FAILURES]:
+            reason = plain(result.get("reason") or result.get("algorithm") or "no reason was given", 600)
+            yield label, f"{plain(result.get('checker'), 60)}: {reason}"
+        if len(results) > MAX_FAILURES:
+            yield "", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}"
+
+
+def _notes(verdict: Mapping[str, Any]) -> list[Field]:
+    notes = [
+        TRUNCATED if verdict.get("history_cut") else "",
         UNTIMED if verdict.get("timed") is False else "",
         plain(verdict.get("remark") or "", 1200),
-        f"Report: {report}" if report is not None and not verdict.get("not_kept") else "",
-        _replay(verdict) if report is not None else "",
-        f"This verdict is not kept: {plain(verdict['not_kept'])}" if verdict.get("not_kept") else "",
+        f"This result was not stored: {plain(verdict['not_kept'])}" if verdict.get("not_kept") else "",
     ]
-    return "\n\n".join(part for part in parts if part)
+    return [("Note", note) for note in notes if note]
 
 
-def _replay(verdict: Mapping[str, Any]) -> str:
-    if not verdict.get("run") or verdict.get("not_kept"):
-        return ""
-    return f"Replay: {plain(replay_command(Path(verdict['run'])), 4000)}"
+def _statistics(verdict: Mapping[str, Any]) -> Iterator[Field]:
+    details = availability.availability(verdict)
+    yield "Checkers", _checkers(verdict)
+    yield "Operations", _operations(mapping(verdict.get("operations")))
+    yield "Faults", _faults(mappings(verdict.get("faults"))) if "faults" in verdict else ""
+    yield "Reads", "; ".join(dict.fromkeys(_reads(mode) for mode in modes(verdict) if mode.reads != 0))
+    yield "Availability", _served(mappings(details.get("workloads")))
+    if failover := availability.failover_text(details):
+        yield "Failover", f"{availability.FAILOVER_DEFINITION}: {failover}"
+    if recovery := availability.recovery_text(details):
+        yield "Recovery", f"{availability.RECOVERY_DEFINITION}: {recovery}"
 
 
-def _headline(verdict: Mapping[str, Any]) -> str:
-    word = plain(verdict.get("verdict") or "not judged", 20)
-    symbol = SYMBOLS.get(word, "?")
-    seed = f", seed {verdict['seed']}" if verdict.get("seed") is not None else ""
-    early = interrupted_words(verdict.get("interrupted"))
-    run = verdict.get("run") or verdict.get("source")
-    judged = f", {plain(verdict['format'], 40)} judged as {plain(verdict['model'], 40)}" if verdict.get("model") else ""
-    caveat = f" ({plain(verdict['caveat'], 80)})" if verdict.get("caveat") and word == Verdict.VALID else ""
-    status = f"{symbol} {word.upper()}{caveat}"
-    return f"{status}{f', {early}' if early else ''}{seed}{f': {plain(run)}' if run else ''}{judged}"
-
-
-def _why_invalid(verdict: Mapping[str, Any], columns: int) -> list[str]:
-    causes = stored(verdict) or ()
-    others = [f"Also: {plain(cause.text, 1200)}" for cause in causes[1:] if cause.rule]
-    return [_paragraph(text, columns) for text in [f"Why: {plain(cause.text, 1200)}" for cause in causes[:1]] + others]
-
-
-def _contradictions(verdict: Mapping[str, Any], columns: int, report: Path | None) -> list[str]:
-    """The clearest of each cause first, then in their order."""
-    anomalies = mappings(verdict.get("anomalies"))
-    causes = stored(verdict) or ()
-    clearest = [place for cause in causes for place in cause.anomalies[:1] if place < len(anomalies)]
-    chosen = [*dict.fromkeys([*clearest, *range(0 if clearest else MOST_ANOMALIES)])][:MOST_ANOMALIES]
-    shown = [anomalies[place] for place in chosen if place < len(anomalies)]
-    already = {cause.text for cause in causes}  # what the simulator saw is its own cause
-    told = [
-        _paragraph(f"{_what(anomaly)}: {plain(anomaly.get('text'), 1200)}", columns)
-        for anomaly in shown
-        if anomaly.get("text") not in already
-    ]
-    more = len(anomalies) - len(shown)
-    return [*told, *([f"  and {more} more{', in the report' if report else ''}"] if more > 0 else [])]
-
-
-def _what(anomaly: Mapping[str, Any]) -> str:
-    key = f" of {plain(anomaly['key'], 40)}" if anomaly.get("key") is not None else ""
-    return f"{plain(anomaly.get('kind'))}{key}"
-
-
-def _paragraph(text: str, columns: int) -> str:
-    return textwrap.fill(text, columns, initial_indent="  ", subsequent_indent="    ")
-
-
-def _checkers(results: Sequence[Mapping[str, Any]], columns: int) -> str:
-    rows = [
-        [_judged(result), plain(result.get("checker"), 40), result.get("operations"), _why(result)]
-        for result in worst_first(results)
-    ]
-    return _table(["", "checker", "judged", "why"], rows, columns)
-
-
-def _judged(result: Mapping[str, Any]) -> str:
-    word = outcome(result)
-    return f"{SYMBOLS.get(word, '?')} {word}"
-
-
-def _why(result: Mapping[str, Any]) -> str:
-    anomalies = mappings(result.get("anomalies"))
-    if result.get("verdict") == Verdict.INVALID and anomalies:
-        kinds = dict.fromkeys(plain(anomaly.get("kind"), 40) for anomaly in anomalies)
-        promised = mapping(result.get("details")).get("promised")
-        level = f", checked against {plain(promised, 60)}" if isinstance(promised, str) else ""
-        return f"{len(anomalies)} x {', '.join(kinds)}{level}"
-    return plain(result.get("reason") or result.get("algorithm") or "", 300)
-
-
-def _read_modes(graded: Sequence[Mode], columns: int) -> str:
-    """How consistent reads were, and how stale."""
-    rows = [
-        [mode.name, mode.stale_text, *(_quantile(mode, name) for name in ("p50", "p99", "max")), mode.sentence]
-        for mode in graded
-    ]
-    return _table(["reads", "stale", "p50", "p99", "worst", "levels reached"], rows, columns)
-
-
-def _quantile(mode: Mode, name: str) -> str:
-    return "" if mode.milliseconds.get(name) is None else f"{mode.milliseconds[name]:,.1f} ms"
+def _checkers(verdict: Mapping[str, Any]) -> str:
+    counts = Counter(outcome(result) for result in mappings(verdict.get("checkers")))
+    anomalies = len(mappings(verdict.get("anomalies")))
+    labels = {
+        Verdict.INVALID.value: f"failed ({plural(anomalies, 'anomaly')})" if anomalies else "failed",
+        Verdict.UNKNOWN.value: "inconclusive",
+        NOT_PROVEN: NOT_PROVEN,
+        Verdict.VALID.value: "passed",
+        NOT_APPLICABLE: NOT_APPLICABLE,
+    }
+    return ", ".join(f"{counts[kind]} {label}" for kind, label in labels.items() if counts[kind])
 
 
 def _operations(counts: Mapping[str, Any]) -> str:
-    if not counts:
-        return ""
-    names = {"total": "operations", "ok": "ok", "fail": "failed", "info": "unknown"}
-    known = [(title, counts[name]) for name, title in names.items() if name in counts]
-    return tabulate([[value for _, value in known]], headers=[title for title, _ in known], intfmt=",")
+    total, ok, failed, unknown = (whole(counts.get(name)) or 0 for name in ("total", "ok", "fail", "info"))
+    if not total:
+        return "none" if counts else ""
+    return f"{total:,}: {ok:,} ok, {failed:,} failed, {unknown:,} unknown"
 
 
-def _faults(faults: Sequence[Mapping[str, Any]], columns: int) -> str:
-    rows = [
-        [
-            plain(row.get("kind"), 30),
-            row.get("asked"),
-            row.get("effective"),
-            row.get("lifted"),
-            plain(row.get("reason") or ""),
-        ]
-        for row in faults
-    ]
-    headers = ["fault", "asked", "effective", "lifted", "why one was not"]
-    if not any(row[-1] for row in rows):
-        headers, rows = headers[:-1], [row[:-1] for row in rows]
-    return _table(headers, rows, columns)
+def _faults(rows: Sequence[Mapping[str, Any]]) -> str:
+    effective = {plain(row.get("kind"), 30): whole(row.get("effective")) or 0 for row in rows}
+    ineffective = sum(whole(row.get("asked")) or 0 for row in rows) - sum(effective.values())
+    text = ", ".join(f"{count} {kind}" for kind, count in effective.items() if count) or "none"
+    return f"{text}; {ineffective} had no effect" if ineffective > 0 else text
 
 
-def _recovery(kinds: Sequence[Mapping[str, Any]]) -> str:
-    """How soon after faults the system served again."""
-    rows = [[row["kind"], row["lifted"], *row["times"]] for row in kinds]
-    headers = ["median, worst after", "faults", *(title for _, title in RECOVERY)]
-    return tabulate(rows, headers=headers, disable_numparse=True) if rows else ""
+def _reads(mode: Mode) -> str:
+    """Returns, for example, "stale mode is sequential, expected linearizable (392 of 1,793 stale, max 3.73 s)"."""
+    text = f"{mode.name.rpartition(': ')[2]} mode: {mode.reached[0] if mode.reached else 'no level reached'}"
+    if mode.verdict != Verdict.VALID and mode.promised:
+        text += f", {'expected' if mode.verdict == Verdict.INVALID else 'undecided whether'} {mode.promised[0]}"
+    if mode.stale:
+        text += f" ({mode.stale_text} stale, by up to {availability.time_text(mode.milliseconds.get('max', 0))})"
+    return text
 
 
 def _served(workloads: Sequence[Mapping[str, Any]]) -> str:
-    rows = [
-        [plain(row.get("name"), 30), row.get("operations"), share_text(row.get("share")), gap_text(row)]
-        for row in workloads
-    ]
-    headers = ["served", "operations", "share", "longest gap"]
-    return tabulate(rows, headers=headers, intfmt=",", colalign=("left", "right", "right", "left")) if rows else ""
-
-
-def _latencies(latencies: Sequence[Mapping[str, Any]]) -> str:
-    rows = [
-        [" ".join(plain(row.get(name), 30) for name in ("f", "read") if row.get(name)), row.get("count")]
-        + [_milliseconds(row.get(name)) for name in ("p50_ms", "p95_ms", "p99_ms", "max_ms")]
-        for row in latencies
-    ]
-    if not rows:
+    counts = [(number(row.get("share")) or 0, number(row.get("operations")) or 0) for row in workloads]
+    total = sum(operations for _, operations in counts)
+    if not total:
         return ""
-    align = ("left", "right", "right", "right", "right", "right")
-    return tabulate(rows, headers=["latency", "ok", "p50", "p95", "p99", "max"], colalign=align, intfmt=",")
+    share = availability.share_text(sum(share * operations for share, operations in counts) / total)
+    gap_s = max(number(row.get("longest_gap_s")) or 0 for row in workloads)
+    return f"{share} of operations served, longest gap {availability.time_text(1000 * gap_s)}"
 
 
-def _milliseconds(value: Any) -> str:
-    return f"{value:,.1f} ms" if isinstance(value, int | float) else ""
+def _footer(verdict: Mapping[str, Any], report: Path | None) -> list[str]:
+    if report is None or verdict.get("not_kept"):
+        return []
+    replay = [f"Replay: {plain(replay_command(Path(verdict['run'])), 4000)}"] if verdict.get("run") else []
+    return [f"Report: {report}", *replay]
 
 
-def _table(headers: Sequence[str], rows: Sequence[Sequence[Any]], columns: int) -> str:
-    """A table whose last column is wrapped to the width that the others leave. (Tabulate gives a header two columns
-    more than its text.)"""
-    if not rows:
-        return ""
-    widths = [_widest([f"{header}  ", *(row[place] for row in rows)]) for place, header in enumerate(headers)]
-    room = max(columns - sum(widths[:-1]) - 2 * len(widths[:-1]), NARROWEST_REASON)
-    folded = [[*row[:-1], "\n".join(textwrap.wrap(str(row[-1]), room))] for row in rows]
-    return tabulate(folded, headers=headers, intfmt=",", disable_numparse=[len(headers) - 1])
+def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:
+    indent = " " * LABEL_WIDTH
+    return [
+        textwrap.wrap(
+            text, columns, initial_indent=label.ljust(LABEL_WIDTH), subsequent_indent=indent, break_on_hyphens=False
+        )
+        for label, text in fields
+    ]
 
 
-def _widest(cells: Sequence[Any]) -> int:
-    return max(len(f"{cell:,}" if isinstance(cell, int) else str(cell)) for cell in cells)
+def _shorten(findings: list[list[str]], statistics: list[list[str]], lines: int, columns: int) -> None:
+    """Removes lines until at most `lines` remain. The first anomaly and its cause are shortened last."""
+    primary, others = findings[:2], [*statistics, *findings[2:]]
+    for fields in (others, primary):
+        while sum(map(len, findings + statistics)) > lines and len(field := max(fields, key=len, default=[])) > 1:
+            field.pop()
+            field[-1] = f"{field[-1][: columns - 1]}…"
+
+
+def _join(fields: Sequence[Sequence[str]]) -> str:
+    return "\n".join(line for field in fields for line in field)

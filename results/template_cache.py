@@ -1,7 +1,7 @@
-"""Templates are compiled once, and not by every process that writes a page: that took 0.2 s of each report.
+"""Caches compiled Jinja templates on disk, which saves 0.2 s per report.
 
-What was compiled stands where Python keeps its own modules: in __pycache__ beside the source. Jinja looks whether it
-still fits the source and the version of Python.
+The bytecode is stored in __pycache__ next to each template. Jinja invalidates it when the source or the Python version
+changes.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from raftstorm.results.errors import StoreError
 from raftstorm.results.store import write_atomically
 
 
-class Compiled(BytecodeCache):
+class TemplateCache(BytecodeCache):
     def get_cache_key(self, name: str, filename: str | None = None) -> str:
         return cache_from_source(filename or name)
 
@@ -29,6 +29,6 @@ class Compiled(BytecodeCache):
         if sys.dont_write_bytecode:
             return
         path = Path(bucket.key)
-        with suppress(OSError, StoreError):  # an installation that only others can write
+        with suppress(OSError, StoreError):  # the installation may be read-only
             path.parent.mkdir(parents=True, exist_ok=True)
             write_atomically(path, bucket.bytecode_to_string())

@@ -74,16 +74,16 @@ OUTCOMES = {
     "test_a_minority_may_fail": ("passed", ""),
     "test_a_known_bug": (
         "failure",
-        r"raftstorm: INVALID, lost-write of r\d+: .* read .*\n(.*\n)*  Report: .*/report.html",
+        r"raftstorm: INVALID, Lost write on r\d+\n(.*\n)*Anomaly +Lost write(.*\n)*Report: .*/report.html\nReplay: ",
     ),
     "test_fails_by_itself": ("failure", r"assert \['n1', 'n2', 'n3'\] == \['n9'\]"),
-    "test_fails": ("failure", "raftstorm: UNKNOWN, .*kill"),
+    "test_fails": ("failure", r"raftstorm: UNKNOWN, .*\n(.*\n)*Inconclusive .*kill"),
     "test_violation_before_the_main_phase": ("failure", "INVALID"),
     "test_passes": ("passed", ""),
     **{
         f"test_twice[{time}]": (
             "failure",
-            r"INVALID, safety: .* starts again in term 1 with no vote.*\n(.*\n)*.*seed=1",
+            r"INVALID, Safety violation\n(.*\n)*Anomaly .* starts again in\s+term\s+1.*\n(.*\n)*.*seed=1",
         )
         for time in (1, 2)
     },

@@ -16,7 +16,7 @@ from typing import Any, Generic, Self, TypeVar
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.results.format_versions import why_unread
+from raftstorm.results.format_versions import unsupported_format
 
 E = TypeVar("E")
 
@@ -93,5 +93,5 @@ def read_settings(path: Path, settings_type: type[E], newest_format: int) -> E:
 
 def check_format(path: Path, settings: Mapping[str, Any], newest_format: int) -> None:
     """Raise BadInput if the settings are in a format that only a newer version can read."""
-    if reason := why_unread(str(path), settings.get("format"), newest_format, settings.get("version")):
+    if reason := unsupported_format(str(path), settings.get("format"), newest_format, settings.get("version")):
         raise BadInput(reason)

@@ -20,7 +20,14 @@ from raftstorm.checkers.formats.file_decoding import MOST_BYTES
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.timestamp_order import ORDERS
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, results_option
+from raftstorm.harness.cli.options import (
+    EXIT_CODES,
+    checker_option,
+    debug_option,
+    json_option,
+    results_option,
+    verbose_option,
+)
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import waiting
 from raftstorm.harness.errors import BadInput
@@ -90,6 +97,7 @@ def _seconds(context: click.Context, parameter: click.Parameter, value: float) -
 @click.option("--explain", is_flag=True, help="Show each counterexample's operations on a timeline.")
 @click.option("--out", type=click.Path(path_type=Path), help="Write an HTML report to this file.")
 @results_option
+@verbose_option
 @json_option
 @debug_option
 def check(
@@ -107,6 +115,7 @@ def check(
     explain: bool,
     out: Path | None,
     results: Path,
+    verbose: bool,
     as_json: bool,
     debug: bool,
 ) -> None:
@@ -139,7 +148,8 @@ def check(
             report_path = render_history(out, verdict, history)
         except StoreError as error:
             write_error = error
-    echo(summary(verdict, report_path), err=as_json)
+    # A history file has few checkers, and their table names the algorithm that decided.
+    echo(summary(verdict, report_path, verbose=verbose or not verdict.get("run")), err=as_json)
     if explain and verdict["anomalies"]:
         from raftstorm.results.anomaly_text import explain as explained
 

@@ -34,7 +34,7 @@ from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import merge_groups
-from raftstorm.results.nightly.journal_entry import plural
+from raftstorm.results.plural import plural
 from raftstorm.results.replay_command import replay_command
 
 DEFAULT_MINUTES: Final = 10.0

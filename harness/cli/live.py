@@ -97,7 +97,7 @@ def _on_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | Non
     return screen.end
 
 
-NOT_TAKEN: Final = ("experiment", "runs", "steered", "as_json", "keep")
+NOT_TAKEN: Final = ("experiment", "runs", "steered", "as_json", "keep", "verbose")
 live = click.Command(
     "live",
     callback=_live,

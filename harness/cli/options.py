@@ -27,6 +27,10 @@ def json_option(command: Command) -> Command:
     )
 
 
+def verbose_option(command: Command) -> Command:
+    return click.option("--verbose", is_flag=True, help="Print tables of checkers, faults and latencies.")(command)
+
+
 def results_option(command: Command) -> Command:
     return click.option(
         "--results",
@@ -52,7 +56,7 @@ def _names(context: click.Context, parameter: click.Parameter, given: tuple[str,
 
 
 SEARCH: Final = (
-    ("workload", str, "Workloads, comma-separated, or all.  [default: all; a swarm draws up to three of them]"),
+    ("workload", str, "Workloads, comma-separated, or all.  [default: all; a swarm chooses up to three of them]"),
     ("nemesis", str, "Kinds of fault, comma-separated, or all, or none.  [default: all; docker: the usual four]"),
     (
         "nemesis-interval",

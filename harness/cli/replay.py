@@ -32,7 +32,7 @@ def _run_options() -> list[click.Parameter]:
 @click.command(params=_run_options())
 @click.argument("reference", metavar="RUN", default="latest")
 @click.option("--runs", type=int, help="Replay this many times and report how often the failure recurs.  [default: 1]")
-def replay(reference: str, as_json: bool, debug: bool, **flags: Any) -> None:
+def replay(reference: str, verbose: bool, as_json: bool, debug: bool, **flags: Any) -> None:
     """Run a recorded test again, and report whether the same failure came back.
 
     RUN is a run name, a run directory, or a CI artifact (directory, zip or tar). A simulated run is reproduced exactly.
@@ -52,7 +52,7 @@ def replay(reference: str, as_json: bool, debug: bool, **flags: Any) -> None:
         recorded_run, recorded_verdict = source.folder.run(), source.folder.verdict() or {}
         plan, notice = plan_replay(source.folder, overrides, Path(scratch))
     echo(f"replaying {source.path}\n{notice}".strip(), err=True)
-    verdicts, combined, exit_code = execute_runs(plan, as_json)
+    verdicts, combined, exit_code = execute_runs(plan, as_json, verbose)
     scheduled_faults = len(plan.script.faults) if plan.script else 0
     comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
     echo("\n".join(["", *comparison.lines()]), err=as_json)

@@ -12,7 +12,7 @@ from tabulate import tabulate
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.batch.series import run_series
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
-from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option
+from raftstorm.harness.cli.options import EXIT_CODES, checker_option, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.run.config.loading import load_file
@@ -34,7 +34,8 @@ from raftstorm.harness.run.config.plan import Plan
     help="Mean seconds between two faults of one kind.  [default: 5; longer with over four kinds]",
 )
 @click.option(
-    "--schedule-shape", help="random, or swizzled: one node at a time, lifted in another order.  [default: random]"
+    "--schedule-shape",
+    help="random, or swizzled: faults hit one node after another and end in another order.  [default: random]",
 )
 @click.option("--schedule", help="A TOML file with the faults, and optionally the operations, instead of random ones.")
 @click.option("--read-mode", help="linearizable, lease, sequential or stale.  [default: each workload's own]")
@@ -55,11 +56,11 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option("--fork", help="sim: SECONDS:SALT[:STREAM+...], comma-separated: reseed random streams at that time.")
 @click.option("--system", help="The system under test: a name, FILE.py or module:NAME.  [default: raft]")
 @click.option("--nodes", type=int, help="Number of nodes.  [default: 5; ssh: all hosts]")
-@click.option("--concurrency", help="Client processes of each workload; 3n is three for each node.  [default: 2n]")
+@click.option("--concurrency", help="Clients for each workload; 3n means three per node.  [default: 2n]")
 @click.option("--rate", type=float, help="Total operations per second; 0 for no limit.  [default: 200]")
 @click.option("--keys", type=int, help="Keys in use at once, for each workload.  [default: 5]")
-@click.option("--ops-per-key", type=int, help="Operations on a key before a fresh one takes its place.  [default: 300]")
-@click.option("--time-limit", type=float, help="Seconds of the main phase.  [default: 30]")
+@click.option("--ops-per-key", type=int, help="Operations on a key before a new one replaces it.  [default: 300]")
+@click.option("--time-limit", type=float, help="Length of the main phase in seconds.  [default: 30]")
 @click.option("--call-timeout", type=float, help="Client request timeout in seconds.  [default: 3]")
 @click.option(
     "--drift",
@@ -92,7 +93,7 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option("--name", help="The run's name.  [default: the time and the seed]")
 @click.option("--results", help="The directory in which runs are stored.  [default: results/runs]")
 @click.option(
-    "--keep", is_flag=True, default=None, help="Leave the cluster up, and say how to get a shell on each node."
+    "--keep", is_flag=True, default=None, help="Leave the cluster up, and print how to open a shell on each node."
 )
 @click.option("--tcpdump", is_flag=True, default=None, help="Capture the nodes' network traffic (docker, ssh).")
 @click.option(
@@ -107,43 +108,44 @@ from raftstorm.harness.run.config.plan import Plan
     help="Seconds after which a steered run ends if nobody is connected to it.  [default: 600]",
 )
 @click.option("--opens", hidden=True, help="sim, steered: the folder of a stored run.")
+@verbose_option
 @json_option
 @debug_option
-def run(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> None:
+def run(experiment: str | None, verbose: bool, as_json: bool, debug: bool, **flags: Any) -> None:
     """Start a cluster, inject faults and check the history.
 
     Every option has a default. A TOML file may set options under the same names; flags override it.
     """
     given = {name.replace("_", "-"): value for name, value in flags.items() if value is not None}
     options = (load_file(experiment) if experiment else {}) | given
-    plan, sentence = dispatch.prepare_plan(options)
-    if sentence:
-        echo(sentence, err=True)
-    _, combined, exit_code = execute_runs(plan, as_json)
+    plan, notice = dispatch.prepare_plan(options)
+    if notice:
+        echo(notice, err=True)
+    _, combined, exit_code = execute_runs(plan, as_json, verbose)
     if as_json:
         echo_json(combined)
     raise click.exceptions.Exit(exit_code)
 
 
-def execute_runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], dict[str, Any], int]:
+def execute_runs(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], dict[str, Any], int]:
     """Executes and prints the plan's runs. Returns their verdicts, the combined JSON object and the exit code."""
-    outcomes, at_once = _runs(plan, as_json)
-    asked = plan.experiment.runs
-    together = _campaign(outcomes, asked)
-    if asked > 1:
-        echo(_campaign_table(outcomes, asked), err=as_json)
-    verdict = Verdict(together["verdict"])
-    return outcomes, together, EXIT_INTERRUPTED if at_once and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
+    verdicts, aborted = _execute_series(plan, as_json, verbose)
+    requested = plan.experiment.runs
+    combined = _combine(verdicts, requested)
+    if requested > 1:
+        echo(_series_table(verdicts, requested), err=as_json)
+    verdict = Verdict(combined["verdict"])
+    return verdicts, combined, EXIT_INTERRUPTED if aborted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
 
 
-def _runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], bool]:
+def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], bool]:
     """Execute the runs and print their summaries. Returns the verdicts, and whether the user aborted a later run."""
     verdicts: list[dict[str, Any]] = []
     try:
         for folder, verdict in run_series(plan):
             from raftstorm.results.summary import summary  # imported late, so that it does not delay the first run
 
-            echo(summary(verdict, folder.report_path), err=as_json)
+            echo(summary(verdict, folder.report_path, verbose=verbose), err=as_json)
             verdicts.append(verdict)
     except KeyboardInterrupt:
         if not verdicts:
@@ -151,44 +153,43 @@ def _runs(plan: Plan, as_json: bool) -> tuple[list[dict[str, Any]], bool]:
         return verdicts, True
     except BaseException:
         if verdicts:  # show the earlier results before the error message
-            echo(_campaign_table(verdicts, plan.experiment.runs), err=as_json)
+            echo(_series_table(verdicts, plan.experiment.runs), err=as_json)
         raise
     return verdicts, False
 
 
-def _campaign(outcomes: Sequence[dict[str, Any]], asked: int) -> dict[str, Any]:
-    """One run's object; of several the worst one's, with all of them listed. Fewer runs than were asked for prove less:
-    together they are unknown at best."""
-    if asked == 1:
-        return outcomes[0]
-    worst_first = sorted(outcomes, key=lambda outcome: _ORDER.index(Verdict(outcome["verdict"])))
-    missing = [Verdict.UNKNOWN] if len(outcomes) < asked else []
+def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, Any]:
+    """Returns the worst run's verdict, extended by a list of all runs. An incomplete series is unknown at best."""
+    if requested == 1:
+        return verdicts[0]
+    worst_first = sorted(verdicts, key=lambda outcome: _ORDER.index(Verdict(outcome["verdict"])))
+    missing = [Verdict.UNKNOWN] if len(verdicts) < requested else []
     return worst_first[0] | {
-        "verdict": merge([*(Verdict(outcome["verdict"]) for outcome in outcomes), *missing]).value,
+        "verdict": merge([*(Verdict(outcome["verdict"]) for outcome in verdicts), *missing]).value,
         "runs": [
             {name: outcome.get(name) for name in ("run", "seed", "verdict", "seconds", "interrupted")}
-            for outcome in outcomes
+            for outcome in verdicts
         ],
-        "runs_asked": asked,
+        "runs_asked": requested,
     }
 
 
 _ORDER: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
 
-def _campaign_table(outcomes: Sequence[dict[str, Any]], asked: int) -> str:
-    from raftstorm.results.report.formatting import interrupted_words
+def _series_table(verdicts: Sequence[dict[str, Any]], requested: int) -> str:
+    from raftstorm.results.report.formatting import interrupted_text
 
     rows = [
         [
             Path(outcome["run"] or "(not kept)").name,
             outcome["seed"],
-            ", ".join(filter(None, [outcome["verdict"], interrupted_words(outcome.get("interrupted"))])),
+            ", ".join(filter(None, [outcome["verdict"], interrupted_text(outcome.get("interrupted"))])),
             outcome["operations"]["total"],
             outcome["seconds"],
         ]
-        for outcome in outcomes
+        for outcome in verdicts
     ]
     table = tabulate(rows, headers=["run", "seed", "verdict", "operations", "seconds"])
-    short = len(outcomes) < asked
-    return f"{table}\n\ncut short: {len(outcomes)} of {asked} runs were made" if short else table
+    incomplete = len(verdicts) < requested
+    return f"{table}\n\nstopped early: {len(verdicts)} of {requested} runs finished" if incomplete else table

@@ -15,7 +15,7 @@ from raftstorm.harness.cli.options import debug_option, json_option, results_opt
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Entry, Filters, Index
-from raftstorm.results.report.formatting import interrupted_words
+from raftstorm.results.report.formatting import interrupted_text
 from raftstorm.results.report.untrusted_values import plain
 
 _DATE: Final = re.compile(r"\d{4}(-\d\d(-\d\d(T\d\d(:\d\d(:\d\dZ?)?)?)?)?)?")
@@ -81,7 +81,7 @@ def _query(index: Index, filters: Filters) -> list[Entry]:
 
 def _cell(row: Mapping[str, Any], name: str) -> Any:
     value = row[name]
-    if name == "verdict" and (early := interrupted_words(row.get("interrupted"))):
+    if name == "verdict" and (early := interrupted_text(row.get("interrupted"))):
         return f"{value}, {early}"
     return plain(value, 160) if isinstance(value, str) else value
 

@@ -17,7 +17,8 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome, Trial, TrialRunner
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.results.nightly.journal_entry import is_conclusive, plural
+from raftstorm.results.nightly.journal_entry import is_conclusive
+from raftstorm.results.plural import plural
 
 MIN_CONCLUSIVE_SHARE: Final = 0.1
 """Unknown runs are routine in a search, where a randomly chosen fault often finds no target."""

@@ -29,7 +29,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
 from raftstorm.harness.script import Script, ScriptedFault, script_from_history
 from raftstorm.results.failure import Failure
-from raftstorm.results.nightly.journal_entry import plural
+from raftstorm.results.plural import plural
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated

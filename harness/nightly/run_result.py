@@ -13,7 +13,7 @@ from raftstorm.harness.batch.command_line import run_command
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.results.availability import CHECKER as AVAILABILITY
 from raftstorm.results.failure import Failure, ObservedFailure, failure_groups, flatten_groups
-from raftstorm.results.metrics import figures
+from raftstorm.results.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome
 
 STARVED_MS: Final = 100.0
@@ -38,7 +38,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
     return msgspec.structs.replace(
         _entry(run, outcome, *reasons),
         failures=flatten_groups(failure_groups({"options": {"system": run.tested.system}}, verdict)),
-        figures={} if starved else figures(verdict),
+        extract_metrics={} if starved else extract_metrics(verdict),
     )
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.toml_file import TomlFile
-from raftstorm.results.format_versions import why_unread
+from raftstorm.results.format_versions import unsupported_format
 
 FORMAT: Final = 1
 _FORMAT_COMMENT: Final = re.compile(
@@ -25,5 +25,5 @@ def format_comment() -> str:
 def check_format(file: TomlFile) -> None:
     """Raises BadInput for a schedule that only a newer version can read."""
     found = _FORMAT_COMMENT.match(file.text)
-    if found and (reason := why_unread(str(file), int(found["number"]), FORMAT, found["writer"])):
+    if found and (reason := unsupported_format(str(file), int(found["number"]), FORMAT, found["writer"])):
         raise BadInput(reason)

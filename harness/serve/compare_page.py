@@ -8,22 +8,22 @@ from starlette.responses import Response
 
 from raftstorm.harness.serve.rendering import rendered
 from raftstorm.harness.serve.run_store import Shelf
-from raftstorm.results.compare import compare, read_side
+from raftstorm.results.compare import compare, load_compared_run
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder
 
 
 def comparison(request: Request) -> Response:
-    one, other = (read_side(folder) for folder in _selected_runs(request))
+    one, other = (load_compared_run(folder) for folder in _selected_runs(request))
     locations = request.query_params.getlist("run")
     return rendered(request, "compare.html.j2", sides=(one, other), locations=locations, parts=compare(one, other))
 
 
 def courses(request: Request) -> Response:
     """Returns both timelines as JSON. The page loads them separately because they require the full histories."""
-    from raftstorm.results.compare.timeline import course
+    from raftstorm.results.compare.timeline import timeline_data
 
-    data = [course(folder.path) for folder in _selected_runs(request)]
+    data = [timeline_data(folder.path) for folder in _selected_runs(request)]
     return Response(msgspec.json.encode(data), media_type="application/json")
 
 

@@ -18,7 +18,7 @@ from raftstorm.results import report
 from raftstorm.results.report.formatting import SYMBOLS
 from raftstorm.results.report.untrusted_values import plain
 from raftstorm.results.sanitize import for_terminal
-from raftstorm.results.template_cache import Compiled
+from raftstorm.results.template_cache import TemplateCache
 
 HERE: Final = Path(__file__).parent
 SHARED: Final = Path(report.__file__).parent / "shared"
@@ -37,7 +37,7 @@ def rendered(request: Request, template: str, status: int = 200, **values: Any) 
 def _environment() -> Environment:
     environment = Environment(
         loader=FileSystemLoader(HERE / "templates"),
-        bytecode_cache=Compiled(),
+        bytecode_cache=TemplateCache(),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,

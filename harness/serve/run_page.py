@@ -17,7 +17,7 @@ from raftstorm.harness.serve.rendering import HERE, rendered
 from raftstorm.harness.serve.run_store import Shelf, content
 from raftstorm.results.comments import add_comment, read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.index.entry import read
+from raftstorm.results.index.entry import load_run
 from raftstorm.results.store import RunFolder
 
 REPORT_POLICY: Final = (
@@ -59,7 +59,11 @@ def _page(request: Request, run: RunFolder, template: str) -> Response:
     pinned_comments = [(one, request_params.place(one)) for one in read_comments(run.path)]
     parents = [request.path_params[name] for name in ("night", "directory") if name in request.path_params]
     return rendered(
-        request, template, run=read(run).entry, pinned_comments=pinned_comments, location="/".join([*parents, run.name])
+        request,
+        template,
+        run=load_run(run).entry,
+        pinned_comments=pinned_comments,
+        location="/".join([*parents, run.name]),
     )
 
 
@@ -74,7 +78,7 @@ def report(request: Request) -> Response:
 
 def _render_report(run: RunFolder) -> bytes:
     from raftstorm.results.report.page import page  # slow to import, and rarely needed
-    from raftstorm.results.report.run_data import read as material
+    from raftstorm.results.report.run_data import load_run as material
 
     try:
         return page(material(run.path)).encode("utf-8", "replace")

@@ -1,14 +1,7 @@
-"""Two runs beside each other, as rows that a terminal and a page can show.
+"""Compares two runs. The result is a list of sections with rows, which both the terminal and the web page display."""
 
-side.py     what is compared of a run, read from its folder
-rows.py     a row, and how much two figures differ
-parts.py    the parts of a comparison: pure functions from two sides to rows
-aligned.py  which fault of one run corresponds to which of the other
-course.py   what a run was like over time, for a timeline of both
-"""
-
-from raftstorm.results.compare.compared_run import Side, read_side
+from raftstorm.results.compare.compared_run import ComparedRun, load_compared_run
 from raftstorm.results.compare.rows import Row
-from raftstorm.results.compare.sections import Part, compare
+from raftstorm.results.compare.sections import Section, compare
 
-__all__ = ["Part", "Row", "Side", "compare", "read_side"]
+__all__ = ["ComparedRun", "Row", "Section", "compare", "load_compared_run"]

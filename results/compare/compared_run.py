@@ -1,4 +1,4 @@
-"""What is compared of a run."""
+"""Loads the parts of a run that are compared."""
 
 from __future__ import annotations
 
@@ -18,28 +18,27 @@ _EVENTS: Final = msgspec.json.Decoder(Event)
 
 
 @dataclass(frozen=True)
-class Side:
+class ComparedRun:
     name: str
     run: Mapping[str, Any]
-    """run.json."""
+    """The content of run.json."""
     verdict: Mapping[str, Any]
-    """verdict.json; empty for a run without."""
+    """The content of verdict.json, or an empty mapping if the run was not checked."""
     faults: Sequence[Fault]
-    """In the order in which they were begun."""
+    """The faults in injection order."""
 
     @property
     def why(self) -> str:
-        """The cause, as far as it is known."""
+        """The explanation of the run's failure, or an empty string."""
         return plain(mapping(self.verdict.get("cause")).get("text") or "", 1200)
 
 
-def read_side(folder: RunFolder) -> Side:
-    """Raises StoreError."""
-    return Side(folder.name, folder.run(), folder.verdict() or {}, pair(_nemesis(folder)))
+def load_compared_run(folder: RunFolder) -> ComparedRun:
+    return ComparedRun(folder.name, folder.run(), folder.verdict() or {}, pair(_nemesis(folder)))
 
 
 def _nemesis(folder: RunFolder) -> Iterator[Event]:
-    """Only these lines of the history are read: it may be long, or be written just now."""
+    """Decodes only the nemesis events, since the history may be long or still growing."""
     mark = msgspec.json.encode(NEMESIS)
     try:
         with folder.history_path.open("rb") as file:

@@ -1,5 +1,4 @@
-"""Which fault of one run corresponds to which of the other: those of the same kind and variant, in their order. What is
-left over stands alone."""
+"""Matches the faults of two runs by kind, variant and order, like the lines of a diff."""
 
 from __future__ import annotations
 
@@ -11,8 +10,8 @@ from raftstorm.results.report.faults import Fault
 Pair = tuple[Fault | None, Fault | None]
 
 
-def aligned(one: Sequence[Fault], other: Sequence[Fault]) -> Iterator[Pair]:
-    """As a reader goes down both runs."""
+def align_faults(one: Sequence[Fault], other: Sequence[Fault]) -> Iterator[Pair]:
+    """Yields pairs of corresponding faults in order. A fault without a counterpart is paired with None."""
     kinds, others = ([(fault.kind, fault.variant) for fault in side] for side in (one, other))
     matcher = SequenceMatcher(None, kinds, others, autojunk=False)
     at, to = 0, 0

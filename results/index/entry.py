@@ -14,11 +14,11 @@ from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure import Failure, ObservedFailure, failure, texts_by_failure, with_rules
-from raftstorm.results.metrics import figures
+from raftstorm.results.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.report.untrusted_values import plain
 from raftstorm.results.sanitize import printable
-from raftstorm.results.store import RunFolder, made_ns
+from raftstorm.results.store import RunFolder, created_ns
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"
@@ -53,7 +53,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     branch: str | None = None
     operations: int | None = None
     interrupted: Any = None
-    figures: dict[str, float] = {}
+    extract_metrics: dict[str, float] = {}
     failures: tuple[ObservedFailure, ...] = ()
     comments: int = 0
     cause: Why | None = None
@@ -113,7 +113,7 @@ def read(folder: RunFolder) -> Read:
 
 
 def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str]]:
-    created = f"{datetime.fromtimestamp(made_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    created = f"{datetime.fromtimestamp(created_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
         run, verdict = folder.run(), folder.verdict()
         metadata = _convert("run.json", run, Told)
@@ -140,7 +140,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         operations=result.operations.total,
         interrupted=result.interrupted,
         cause=_cause(verdict),
-        figures=figures(verdict),
+        extract_metrics=extract_metrics(verdict),
         failures=tuple(ObservedFailure(found, texts[0]) for found, texts in texts_by.items()),
     )
     words = {found: "\n".join([_names(found), *texts[:MOST_TEXTS]]) for found, texts in texts_by.items()}

@@ -14,11 +14,12 @@ from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import REPORT
 from raftstorm.results.nightly.comparison import Comparison
 from raftstorm.results.nightly.history import cell_histories
-from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, plural
+from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
+from raftstorm.results.plural import plural
 from raftstorm.results.report.untrusted_values import plain
-from raftstorm.results.template_cache import Compiled
+from raftstorm.results.template_cache import TemplateCache
 
 MAX_REASONS: Final = 200
 RECENT_RESULTS: Final = 14
@@ -41,7 +42,7 @@ def render_html(
     """Render the page. `copies` maps run directories to their copies under `failures/`."""
     environment = Environment(
         loader=FileSystemLoader(Path(__file__).parent),
-        bytecode_cache=Compiled(),
+        bytecode_cache=TemplateCache(),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,

@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.failure import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.plural import plural
 
 BUILD: Final = "build"
 """The checker name under which a node source that does not load is reported."""
@@ -106,10 +107,6 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
 def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5) -> bool:
     """Return True if enough runs of a batch, and at least one, reached a verdict for the batch to pass."""
     return conclusive_runs > 0 and conclusive_runs >= min_share * total_runs
-
-
-def plural(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def format_counts(entries: Iterable[JournalEntry]) -> str:

@@ -14,8 +14,9 @@ from raftstorm.results.failure import FailureGroup
 from raftstorm.results.junit import clean
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
-from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_conclusive, plural
+from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_conclusive
 from raftstorm.results.nightly.reader import NightlyResult
+from raftstorm.results.plural import plural
 
 SUITE: Final = "raftstorm nightly"
 

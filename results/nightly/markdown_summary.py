@@ -9,8 +9,9 @@ from typing import Final
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure
-from raftstorm.results.nightly.journal_entry import format_counts, plural
+from raftstorm.results.nightly.journal_entry import format_counts
 from raftstorm.results.nightly.reader import NightlyResult
+from raftstorm.results.plural import plural
 from raftstorm.results.sanitize import encodable, for_terminal
 
 MAX_DETAILED: Final = 20

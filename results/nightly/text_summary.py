@@ -8,12 +8,13 @@ from datetime import datetime
 from typing import Final, NamedTuple
 
 from raftstorm.results.failure import Failure, failure_title
-from raftstorm.results.metrics import THROUGHPUT, figure_label
+from raftstorm.results.metrics import THROUGHPUT, metric_label
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
-from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts, plural
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.versions import SHORT, version_label
+from raftstorm.results.plural import plural
 from raftstorm.results.report.untrusted_values import plain
 
 # These limits keep the summary within 24 lines.
@@ -73,7 +74,7 @@ def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row
             for each in comparison.absent
         ],
         [
-            Row("SLOWER", f"{plain(figure_label(each.figure), MAX_WIDTH)}, {_cells([each.cell])}", *_regression(each))
+            Row("SLOWER", f"{plain(metric_label(each.figure), MAX_WIDTH)}, {_cells([each.cell])}", *_regression(each))
             for each in comparison.regressions
         ],
     )

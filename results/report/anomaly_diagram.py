@@ -1,9 +1,8 @@
-"""The contradicting operations of an anomaly, laid out to be drawn: the positions of everything, in pixels, for an SVG.
-style.css has the colours and lines.
+"""Lays out an anomaly's operations for an SVG diagram. Positions are in pixels; style.css sets the appearance.
 
-From top to bottom: the faults in force; one row for each process involved (its operation as a bar from call to answer,
-open to the right if the answer never came); dimmed rows for other operations on the same key at the time; a row for
-each node that believed it was the leader; and the axis.
+From top to bottom, the diagram has the active faults, a row for each process involved, dimmed rows for other operations
+on the same key, a row for each leader, and the time axis. An operation is a bar from invocation to response, open to
+the right if no response arrived.
 """
 
 from __future__ import annotations
@@ -16,11 +15,12 @@ from typing import Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.results.plural import plural
 from raftstorm.results.report.faults import Fault, colour
-from raftstorm.results.report.formatting import duration_text, label, outcome_words, seconds_text
+from raftstorm.results.report.formatting import duration_text, label, outcome_text, seconds_text
 from raftstorm.results.report.leadership import Span
 from raftstorm.results.report.time_scale import Scale, fit
-from raftstorm.results.report.untrusted_values import columns_wide, plain, shorten
+from raftstorm.results.report.untrusted_values import display_width, plain, shorten
 
 GUTTER: Final = 118.0
 LANE: Final = 22.0
@@ -30,12 +30,12 @@ LEADER_ROW: Final = 22.0
 LABEL_PX: Final = 7.3
 """The width in pixels of a character of a label (12 px, fixed width)."""
 SMALL_PX: Final = 6.3
-"""The same for the small print."""
-MOST_OPERATIONS: Final = 40
-MOST_NEIGHBOURS: Final = 200
-MOST_DIM_ROWS: Final = 4
-MOST_LANES: Final = 4
-"""Of faults. Simulated runs have many at once, and what matters would be far below them."""
+"""The width in pixels of a character in the small font."""
+MAX_OPERATIONS: Final = 40
+MAX_NEIGHBOURS: Final = 200
+MAX_DIM_ROWS: Final = 4
+MAX_LANES: Final = 4
+"""The limit on fault lanes. Simulated runs have many concurrent faults, which would push the operations down."""
 
 
 @dataclass
@@ -80,7 +80,7 @@ class Label:
 
 @dataclass
 class Gap:
-    """An interval without any of the operations, drawn shorter than it was."""
+    """An idle interval between operations, which is drawn compressed."""
 
     x: float
     right: float
@@ -106,7 +106,7 @@ class Arrow:
 
     @property
     def head(self) -> str:
-        """The corners of its point."""
+        """The corners of the arrowhead."""
         length = math.hypot(self.end_x - self.x, self.end_y - self.y) or 1.0
         along, across = (self.end_x - self.x) / length, (self.end_y - self.y) / length
         back_x, back_y = self.end_x - 8 * along, self.end_y - 8 * across
@@ -130,16 +130,16 @@ class Drawing:
     ticks: list[Label] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
     arrows: list[Arrow] = field(default_factory=list)
-    """Messages between nodes, which are the rows then (exchange.py)."""
+    """Messages between nodes, in diagrams whose rows are nodes (violation_diagram.py)."""
     found: list[Label] = field(default_factory=list)
-    """Where, in the rows of nodes, a broken rule was noticed."""
+    """Marks where an invariant violation was detected."""
     left_out: int = 0
-    """Contradicting operations beyond MOST_OPERATIONS, which are not drawn."""
+    """The number of operations beyond MAX_OPERATIONS, which are not drawn."""
 
 
 @dataclass(frozen=True)
 class Scene:
-    """Everything in the run that may be drawn."""
+    """The faults and leaders of a run, which form the background of every diagram."""
 
     faults: Sequence[Fault]
     kinds: Sequence[str]
@@ -150,9 +150,11 @@ class Scene:
 def draw(
     operations: Sequence[Operation], neighbours: Iterable[Operation], scene: Scene, moments: Sequence[int] = ()
 ) -> Drawing:
-    """`operations`: those of the anomaly, in order of invocation. `moments`: further times (ns) that belong to it. One
-    of the two must not be empty."""
-    drawn = operations[:MOST_OPERATIONS]
+    """Lays out an anomaly's `operations`, given in invocation order, and further relevant `moments` in nanoseconds.
+
+    At least one of the two must be non-empty.
+    """
+    drawn = operations[:MAX_OPERATIONS]
     scale = _scale(drawn, moments)
     picture = Drawing(right=scale.positions[-1], left_out=len(operations) - len(drawn))
     picture.width = picture.right + 8
@@ -165,22 +167,22 @@ def draw(
     return picture
 
 
-def answered_ns(operation: Operation) -> int | None:
-    """When the client had a definite answer."""
+def response_ns(operation: Operation) -> int | None:
+    """Returns the time of a definite response, or None if the outcome is unknown."""
     completion = operation.completion
     known = completion is not None and completion.type is not EventType.INFO
     return completion.time if known and completion is not None else None
 
 
 def window(operations: Sequence[Operation]) -> tuple[int, int]:
-    """From the first call to the last call or definite answer."""
+    """Returns the interval from the first invocation to the last invocation or definite response."""
     begins = [operation.invoke.time for operation in operations]
-    ends = [end for operation in operations if (end := answered_ns(operation)) is not None]
+    ends = [end for operation in operations if (end := response_ns(operation)) is not None]
     return min(begins), max([*begins, *ends])
 
 
 def _moments(operation: Operation) -> list[int]:
-    end = answered_ns(operation)
+    end = response_ns(operation)
     return [operation.invoke.time] if end is None else [operation.invoke.time, end]
 
 
@@ -188,15 +190,15 @@ def _scale(operations: Sequence[Operation], more: Sequence[int]) -> Scale:
     moments = [*more, *(moment for operation in operations for moment in _moments(operation))]
     needs = []
     for operation in operations:
-        end = answered_ns(operation)
+        end = response_ns(operation)
         if end is not None and end > operation.invoke.time:
-            needs.append((operation.invoke.time, end, _needed(operation)))
+            needs.append((operation.invoke.time, end, _required_width(operation)))
     return fit(moments, needs, GUTTER)
 
 
-def _needed(operation: Operation) -> float:
+def _required_width(operation: Operation) -> float:
     text, caption = shorten(label(operation), 28), _caption(operation)
-    return max(34 + LABEL_PX * columns_wide(text), 4 + SMALL_PX * columns_wide(caption))
+    return max(34 + LABEL_PX * display_width(text), 4 + SMALL_PX * display_width(caption))
 
 
 def _caption(operation: Operation) -> str:
@@ -205,27 +207,27 @@ def _caption(operation: Operation) -> str:
     parts = [plain(operation.key, 14) if operation.key is not None else "", plain(node, 12) if node else ""]
     if completion is not None and completion.log_index is not None:
         parts.append(f"log {completion.log_index}")
-    return " · ".join(part for part in parts if part)
+    return " · ".join(involved for involved in parts if involved)
 
 
 def title(operation: Operation) -> str:
-    """Everything known about an operation, in one line."""
-    end = answered_ns(operation)
+    """Describes an operation in one line, for its tooltip."""
+    end = response_ns(operation)
     until = f"{seconds_text(end, 6)} s ({duration_text(end - operation.invoke.time)})" if end is not None else "…"
     return (
         f"process {operation.process}: {label(operation)} {_caption(operation)}, from "
-        f"{seconds_text(operation.invoke.time, 6)} s to {until}, {outcome_words(operation)}, event {operation.invoked}"
+        f"{seconds_text(operation.invoke.time, 6)} s to {until}, {outcome_text(operation)}, event {operation.invoked}"
     )
 
 
 def _bar(operation: Operation, scale: Scale, y: float, height: float, number: int = 0) -> Bar:
     x = scale.at(operation.invoke.time)
-    end = answered_ns(operation)
+    end = response_ns(operation)
     right = scale.positions[-1] if end is None else scale.at(end)
     width = max(right - x, 3.0)
     text = shorten(label(operation), 28)
-    room = width - (34 if number else 6)
-    fits = LABEL_PX * (1 if number else 0.86) * columns_wide(text) <= room or bool(number)
+    available = width - (34 if number else 6)
+    fits = LABEL_PX * (1 if number else 0.86) * display_width(text) <= available or bool(number)
     return Bar(
         x=x,
         y=y,
@@ -244,58 +246,57 @@ def _bar(operation: Operation, scale: Scale, y: float, height: float, number: in
 
 def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
     picture.rows_top = picture.height
-    places: dict[int, float] = {}
+    row_tops: dict[int, float] = {}
     for number, operation in enumerate(operations, 1):
-        if operation.process not in places:
-            places[operation.process] = picture.height
+        if operation.process not in row_tops:
+            row_tops[operation.process] = picture.height
             picture.rows.append(Label(GUTTER - 12, picture.height + 24, shorten(f"process {operation.process}", 14)))
             picture.height += ROW
-        picture.bars.append(_bar(operation, scale, places[operation.process] + 6, 28, number))
+        picture.bars.append(_bar(operation, scale, row_tops[operation.process] + 6, 28, number))
 
 
 def _nearest(neighbours: Iterable[Operation], operations: Sequence[Operation], scale: Scale) -> list[Operation]:
-    """Neighbours inside the picture; if there are too many, those nearest to the last contradicting operation."""
-    part = {operation.invoked for operation in operations}
+    """Selects the neighbours within the diagram, preferring those closest to the anomaly's last operation."""
+    involved = {operation.invoked for operation in operations}
     last = operations[-1].invoke.time if operations else scale.begin_ns
     inside = [
         other
         for other in neighbours
-        if other.invoked not in part
+        if other.invoked not in involved
         and other.invoke.time <= scale.end_ns
-        and (answered_ns(other) or scale.end_ns) >= scale.begin_ns
-        and not (answered_ns(other) is None and other.invoke.time < scale.begin_ns)
+        and (response_ns(other) or scale.end_ns) >= scale.begin_ns
+        and not (response_ns(other) is None and other.invoke.time < scale.begin_ns)
     ]
-    nearest = sorted(inside, key=lambda other: abs(other.invoke.time - last))[:MOST_NEIGHBOURS]
+    nearest = sorted(inside, key=lambda other: abs(other.invoke.time - last))[:MAX_NEIGHBOURS]
     return sorted(nearest, key=lambda other: other.invoked)
 
 
 def _draw_neighbours(picture: Drawing, neighbours: Sequence[Operation], scale: Scale) -> None:
     """Operations of a process that is involved stay in its row, others get dimmed rows."""
     own = {row.text: row.y - 24 for row in picture.rows}
-    places: dict[int, float] = {}
+    row_tops: dict[int, float] = {}
     for other in neighbours:
         name = shorten(f"process {other.process}", 14)
         if name in own:
             picture.bars.append(_bar(other, scale, own[name] + 12, 16))
             continue
-        if other.process not in places:
-            if len(places) == MOST_DIM_ROWS:
+        if other.process not in row_tops:
+            if len(row_tops) == MAX_DIM_ROWS:
                 continue
-            places[other.process] = picture.height
+            row_tops[other.process] = picture.height
             picture.rows.append(Label(GUTTER - 12, picture.height + 16, name, dim=True))
             picture.height += DIM_ROW
-        picture.bars.append(_bar(other, scale, places[other.process] + 4, 16))
+        picture.bars.append(_bar(other, scale, row_tops[other.process] + 4, 16))
 
 
 def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
-    """Lanes of named bars; a name that is longer than its bar keeps its space, so that none overlap. A fault for which
-    there is no room is only counted: the words beside the picture name it."""
-    free = [0.0] * MOST_LANES
+    """Packs faults into lanes of labelled bars without overlap. Faults that do not fit are only counted."""
+    free = [0.0] * MAX_LANES
     left_out = 0
     for fault in faults_within(scene, scale.begin_ns, scale.end_ns):
         x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(scene.end_ns))
         for text in (fault.name, f"{fault.id} {fault.kind}", fault.id):
-            wide = 12 + SMALL_PX * columns_wide(text)
+            wide = 12 + SMALL_PX * display_width(text)
             at_end = x + wide > scale.positions[-1]
             begin, end = (min(x, right - wide), right) if at_end else (x, max(right, x + wide))
             lane = next((number for number, limit in enumerate(free) if limit <= begin), None)
@@ -321,12 +322,12 @@ def draw_faults(picture: Drawing, scene: Scene, scale: Scale) -> None:
     used = sum(limit > 0 for limit in free)
     picture.height = 4 + used * LANE + (6 if used else 0)
     if left_out:
-        picture.rows.append(Label(GUTTER - 12, 17, f"{left_out} more faults", dim=True))
+        picture.rows.append(Label(GUTTER - 12, 17, plural(left_out, "more fault"), dim=True))
 
 
 def _fault_title(fault: Fault, end_ns: int) -> str:
-    lifted = f"to {seconds_text(fault.to_ns(end_ns))} s" if fault.lifted else "and was never seen lifted"
-    return f"{fault.name}, in force from {seconds_text(fault.from_ns)} s {lifted}"
+    lifted = f"to {seconds_text(fault.to_ns(end_ns))} s" if fault.lifted else "and never confirmed healed"
+    return f"{fault.name}, active from {seconds_text(fault.from_ns)} s {lifted}"
 
 
 def faults_within(scene: Scene, begin_ns: int, end_ns: int) -> list[Fault]:
@@ -356,7 +357,7 @@ def leader_bar(span: Span, scale: Scale, y: float) -> Bar:
     x = scale.at(span.begin_ns)
     width = max(scale.at(span.end_ns) - x, 2.0)
     term = "?" if span.term is None else span.term
-    texts = (f"leads term {term}", f"term {term}", f"{term}", "")
+    texts = (f"leader, term {term}", f"term {term}", f"{term}", "")
     text = next(text for text in texts if SMALL_PX * len(text) + 8 <= width or not text)
     about = f"{span.node} believed it was the leader of term {term}"
     times = f"from {seconds_text(span.begin_ns)} s to {seconds_text(span.end_ns)} s"
@@ -364,8 +365,7 @@ def leader_bar(span: Span, scale: Scale, y: float) -> Bar:
 
 
 def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
-    """The times at which the operations begin and end, in two rows so that most fit, and the lengths of the intervals
-    without any of them."""
+    """Labels the start and end times of the operations, in two rows, and the lengths of the gaps between them."""
     picture.axis_y = picture.height + 4
     moments = scale.moments[1:-1]
     decimals = 3 if all(after - before >= 1_000_000 for before, after in pairwise(moments)) else 6
@@ -382,7 +382,7 @@ def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -
 
 
 def _draw_gaps(picture: Drawing, operations: Sequence[Operation], scale: Scale, y: float) -> None:
-    ends = [(operation.invoke.time, answered_ns(operation)) for operation in operations]
+    ends = [(operation.invoke.time, response_ns(operation)) for operation in operations]
     for before, after in pairwise(scale.moments[1:-1]):
         busy = any(begin <= before and end is not None and end >= after for begin, end in ends)
         text = duration_text(after - before)

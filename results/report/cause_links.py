@@ -1,31 +1,32 @@
-"""A cause as a page shows it: a sentence whose parts link to their evidence."""
+"""Splits the explanation of a cause into text fragments that link to their evidence."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from raftstorm.results.cause.claims import Cause
+from raftstorm.results.cause.claims import Claim
 from raftstorm.results.cause.evidence_links import address
 from raftstorm.results.report.untrusted_values import plain
 
-MOST_CHARACTERS: Final = 1200
-_EDGES: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
+MAX_CHARACTERS: Final = 1200
+_PUNCTUATION: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
 
 
-class Part(NamedTuple):
+class Link(NamedTuple):
+    """The linked `text`, with the unlinked punctuation around it."""
+
     before: str
-    """What separates it from the part before: no part of the link."""
     text: str
     after: str
     address: str
-    """Of its evidence, as the end of the page's own address; empty if there is none to look at."""
+    """The URL fragment that shows the evidence, or an empty string."""
 
 
-def parts(cause: Cause) -> Iterator[Part]:
-    for claim in cause.claims:
-        found = _EDGES.match(plain(claim.text, MOST_CHARACTERS))
-        assert found is not None, "it matches any text"
-        before, text, after = found.groups()
-        yield Part(before, text, after, address(claim))
+def links(claims: Iterable[Claim]) -> Iterator[Link]:
+    for claim in claims:
+        match = _PUNCTUATION.match(plain(claim.text, MAX_CHARACTERS))
+        assert match is not None, "the pattern matches any text"
+        before, text, after = match.groups()
+        yield Link(before, text, after, address(claim))

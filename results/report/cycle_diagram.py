@@ -1,9 +1,7 @@
-"""A circle of transactions, laid out to be drawn: the positions of everything, in pixels, for an SVG. style.css has the
-colours and lines.
+"""Lays out a dependency cycle of transactions for an SVG diagram. Positions are in pixels.
 
-Each transaction is a box with its steps. The boxes are on an ellipse in the order of the circle, clockwise from the
-top; two boxes are side by side. An arrow from box to box says why the one must come before the other. Anomalies are not
-trusted to have the right shape: what cannot be drawn is described in words.
+Each transaction is a box that lists its steps. The boxes lie on an ellipse in cycle order, clockwise from the top; a
+cycle of two is drawn side by side. Each arrow is labelled with the dependency that orders its two transactions.
 """
 
 from __future__ import annotations
@@ -13,10 +11,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from raftstorm.results.report.untrusted_values import columns_wide, listing, mappings, plain, shorten, whole
+from raftstorm.results.report.untrusted_values import display_width, listing, mappings, plain, shorten, whole
 
-MOST_BOXES: Final = 12
-MOST_LINES: Final = 7
+MAX_BOXES: Final = 12
+MAX_LINES: Final = 7
 LINE: Final = 17.0
 CHARACTER: Final = 7.3
 SMALL: Final = 6.6
@@ -30,7 +28,7 @@ TYPES: Final = ("ww", "wr", "rw", "process", "realtime")
 
 @dataclass
 class Box:
-    """`x`, `y`: its middle."""
+    """A transaction, centred at `x` and `y`."""
 
     name: str
     head: str
@@ -61,15 +59,15 @@ class Arrow:
     head: str = ""
     x: float = 0.0
     y: float = 0.0
-    """Where the label's middle is."""
+    """`x` and `y` are the centre of the label."""
 
     @property
     def width(self) -> float:
-        return SMALL * columns_wide(self.label) + 12
+        return SMALL * display_width(self.label) + 12
 
 
 @dataclass
-class Ring:
+class CycleDiagram:
     width: float
     height: float
     boxes: list[Box] = field(default_factory=list)
@@ -79,18 +77,18 @@ class Ring:
 Point = tuple[float, float]
 
 
-def ring(details: Mapping[str, Any]) -> Ring | None:
-    """None if there is no circle, or if it cannot be drawn."""
+def draw_cycle(details: Mapping[str, Any]) -> CycleDiagram | None:
+    """Returns None if the details contain no cycle, or one that is malformed or too large to draw."""
     edges = [edge for edge in mappings(details.get("edges")) if edge.get("type") in TYPES]
     boxes = {box.name: box for node in mappings(details.get("nodes")) if (box := _box(node)) is not None}
     order = list(dict.fromkeys(str(edge.get("from")) for edge in edges))
     known = all(str(edge.get(end)) in boxes for edge in edges for end in ("from", "to"))
-    if not known or not 2 <= len(order) <= MOST_BOXES or set(order) != set(boxes):
+    if not known or not 2 <= len(order) <= MAX_BOXES or set(order) != set(boxes):
         return None
-    picture = _placed([boxes[name] for name in order])
-    middle = picture.width / 2, picture.height / 2
+    picture = _place_boxes([boxes[name] for name in order])
+    centre = picture.width / 2, picture.height / 2
     for edge in edges:
-        picture.arrows.append(_arrow(edge, boxes[str(edge["from"])], boxes[str(edge["to"])], middle))
+        picture.arrows.append(_arrow(edge, boxes[str(edge["from"])], boxes[str(edge["to"])], centre))
     return picture
 
 
@@ -99,39 +97,39 @@ def _box(node: Mapping[str, Any]) -> Box | None:
     if not isinstance(name, str) or index is None:
         return None
     lines = [shorten(plain(line), 34) for line in listing(node.get("steps"))]
-    if len(lines) > MOST_LINES:
-        lines = [*lines[: MOST_LINES - 1], f"and {len(lines) - MOST_LINES + 1} more"]
+    if len(lines) > MAX_LINES:
+        lines = [*lines[: MAX_LINES - 1], f"and {len(lines) - MAX_LINES + 1} more"]
     head = f"process {plain(node.get('process'), 12)}"
     box = Box(plain(name, 8), head, lines, index)
-    widest = max([len(box.name) + len(head) + 3, *map(columns_wide, lines)])
+    widest = max([len(box.name) + len(head) + 3, *map(display_width, lines)])
     box.width, box.height = max(130.0, CHARACTER * widest + 24), 34 + LINE * len(lines)
     return box
 
 
-def _placed(boxes: Sequence[Box]) -> Ring:
+def _place_boxes(boxes: Sequence[Box]) -> CycleDiagram:
     count = len(boxes)
     wide, high = max(box.width for box in boxes), max(box.height for box in boxes)
     if count == 2:
-        across, down = (wide + BETWEEN + 60) / 2, 0.0
+        dx, dy = (wide + BETWEEN + 60) / 2, 0.0
     else:
-        across, down = ((size + BETWEEN) * max(0.72, count / 5.5) for size in (wide, high))
-    room = BEND + 30 if count == 2 else BEND / 2
-    picture = Ring(2 * across + wide + 2 * MARGIN, 2 * down + max(high, 2 * room) + 2 * MARGIN + 20)
+        dx, dy = ((size + BETWEEN) * max(0.72, count / 5.5) for size in (wide, high))
+    padding = BEND + 30 if count == 2 else BEND / 2
+    picture = CycleDiagram(2 * dx + wide + 2 * MARGIN, 2 * dy + max(high, 2 * padding) + 2 * MARGIN + 20)
     begin = math.pi if count == 2 else -math.pi / 2
-    for place, box in enumerate(boxes):
-        angle = begin + 2 * math.pi * place / count
-        box.x = picture.width / 2 + across * math.cos(angle)
-        box.y = picture.height / 2 + down * math.sin(angle)
+    for position, box in enumerate(boxes):
+        angle = begin + 2 * math.pi * position / count
+        box.x = picture.width / 2 + dx * math.cos(angle)
+        box.y = picture.height / 2 + dy * math.sin(angle)
     picture.boxes = list(boxes)
     return picture
 
 
-def _arrow(edge: Mapping[str, Any], begin: Box, end: Box, middle: Point) -> Arrow:
-    """Bent away from the centre of the picture; if there are just two, each is to the left of its own direction."""
+def _arrow(edge: Mapping[str, Any], begin: Box, end: Box, centre: Point) -> Arrow:
+    """Bends the arrow away from the diagram's centre or, in a cycle of two, to the left of its direction."""
     kind, key = str(edge["type"]), edge.get("key")
     label = f"{kind} {plain(key, 16)}" if isinstance(key, str) and key else kind
     arrow = Arrow(kind, f"{begin.name} → {end.name}", label, plain(edge.get("text") or "", 1000))
-    control = _control((begin.x, begin.y), (end.x, end.y), middle)
+    control = _control((begin.x, begin.y), (end.x, end.y), centre)
     start, stop = _border(begin, control), _border(end, control)
     arrow.path = f"M{start[0]:.1f} {start[1]:.1f}Q{control[0]:.1f} {control[1]:.1f} {stop[0]:.1f} {stop[1]:.1f}"
     arrow.head = _head(control, stop)
@@ -140,12 +138,12 @@ def _arrow(edge: Mapping[str, Any], begin: Box, end: Box, middle: Point) -> Arro
     return arrow
 
 
-def _control(begin: Point, end: Point, middle: Point) -> Point:
-    across, down = end[0] - begin[0], end[1] - begin[1]
-    length = math.hypot(across, down) or 1.0
+def _control(begin: Point, end: Point, centre: Point) -> Point:
+    dx, dy = end[0] - begin[0], end[1] - begin[1]
+    length = math.hypot(dx, dy) or 1.0
     half = (begin[0] + end[0]) / 2, (begin[1] + end[1]) / 2
-    outward = half[0] - middle[0], half[1] - middle[1]
-    left = down / length, -across / length
+    outward = half[0] - centre[0], half[1] - centre[1]
+    left = dy / length, -dx / length
     straight = math.hypot(*outward) < 1.0
     side = 1.0 if straight or left[0] * outward[0] + left[1] * outward[1] >= 0 else -1.0
     bend = 2 * BEND if straight else BEND
@@ -154,20 +152,20 @@ def _control(begin: Point, end: Point, middle: Point) -> Point:
 
 def _border(box: Box, towards: Point) -> Point:
     """The point slightly outside a box at which the line from its centre to a point leaves it."""
-    across, down = towards[0] - box.x, towards[1] - box.y
+    dx, dy = towards[0] - box.x, towards[1] - box.y
     reach = min(
-        (box.width / 2 + 4) / abs(across) if across else math.inf,
-        (box.height / 2 + 4) / abs(down) if down else math.inf,
+        (box.width / 2 + 4) / abs(dx) if dx else math.inf,
+        (box.height / 2 + 4) / abs(dy) if dy else math.inf,
         1.0,
     )
-    return box.x + across * reach, box.y + down * reach
+    return box.x + dx * reach, box.y + dy * reach
 
 
 def _head(control: Point, stop: Point) -> str:
-    """The three corners of an arrow's head."""
-    across, down = stop[0] - control[0], stop[1] - control[1]
-    length = math.hypot(across, down) or 1.0
-    x, y = across / length, down / length
+    """Returns the corners of an arrowhead."""
+    dx, dy = stop[0] - control[0], stop[1] - control[1]
+    length = math.hypot(dx, dy) or 1.0
+    x, y = dx / length, dy / length
     back = stop[0] - 11 * x, stop[1] - 11 * y
     corners = [stop, (back[0] - 5 * y, back[1] + 5 * x), (back[0] + 5 * y, back[1] - 5 * x)]
     return " ".join(f"{corner[0]:.1f},{corner[1]:.1f}" for corner in corners)

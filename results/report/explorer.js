@@ -25,9 +25,9 @@ const Explorer = (() => {
     operations,
   ];
   const timeline = Timeline($("timeline"), axis, tracks, {
-    label: "Timeline of the run. Arrow keys move, plus and minus zoom, Home shows all, N and P go to the next and previous match or contradiction. Matches are also listed in the table below.",
+    label: "Timeline of the run. Arrow keys move, plus and minus zoom, Home shows all, N and P go to the next and previous match or anomaly. Matches are also listed in the table below.",
     spans: () => faults, choose: (found) => choose(found),
-    marks: () => [{ times: (matches ?? []).map((i) => H.call[i]), tone: "link" }, { times: H.contradicting.map((i) => H.call[i]), tone: "invalid" }],
+    marks: () => [{ times: (matches ?? []).map((i) => H.call[i]), tone: "link" }, { times: H.anomalous.map((i) => H.call[i]), tone: "invalid" }],
     keys: { n: () => step(1), p: () => step(-1), Escape: () => { timeline.canvas.blur(); choose(null); } },
   });
 
@@ -92,10 +92,10 @@ const Explorer = (() => {
     table();
   }
 
-  // From one match to the next, or from one contradicting operation to the next if nothing is searched for. The view
+  // From one match to the next, or from one anomalous operation to the next if nothing is searched for. The view
   // keeps its width, unless it shows nearly everything.
   function step(by) {
-    const list = matches ?? H.contradicting;
+    const list = matches ?? H.anomalous;
     if (!list.length) return;
     place = place < 0 ? (by > 0 ? 0 : list.length - 1) : (place + by + list.length) % list.length;
     goTo(list[place]);
@@ -162,7 +162,7 @@ const Explorer = (() => {
   $("match-details").addEventListener("toggle", table);
   $("link").addEventListener("click", () => { writeAddress(); Raftstorm.copy(location.href, $("link")); });
 
-  // From a contradiction, a cause or a fault to its place on the timeline.
+  // From an anomaly, a cause or a fault to its place on the timeline.
   document.addEventListener("click", (event) => {
     const jump = event.target.closest("[data-jump]"), span = event.target.closest("[data-span]");
     if (!jump && !span) return;

@@ -1,4 +1,4 @@
-"""How likely the failure was from each moment on, for the timeline. Times are whole microseconds of run time."""
+"""Converts the result of `raftstorm pinpoint` to a timeline track. Times are microseconds of run time."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from raftstorm.results.failure_curve import Curve
 from raftstorm.results.report.untrusted_values import plain
 
 
-def likely(curve: Curve | None) -> dict[str, Any] | None:
-    """None where nobody has asked for it, or there is too little to draw."""
+def probability_track(curve: Curve | None) -> dict[str, Any] | None:
+    """Returns None if no probabilities were measured."""
     if curve is None or not curve.points:
         return None
     step = curve.step

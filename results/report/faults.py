@@ -1,7 +1,7 @@
-"""Faults, from the nemesis events: each begin paired with its end by the fault's id.
+"""Reconstructs faults from nemesis events, pairing each injection with its healing by fault id.
 
-A fault may have been in force from the moment when its beginning was requested until its end was confirmed; that time
-is shaded. A fault that never took effect was never in force. One that was never lifted lasts to the end of the run.
+A fault counts as active from the request to inject it until its healing is confirmed, or else until the run ends. A
+fault that had no effect was never active.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Fault:
 
     @property
     def uncertain(self) -> bool:
-        """The harness lost control, or was killed, while it began the fault."""
+        """True if the harness failed or was killed during the injection, so that the effect is unknown."""
         return self.begun is None or self.begun.type is EventType.INFO
 
     @property
@@ -52,11 +52,13 @@ class Fault:
         return event.time if event is not None else 0
 
     def to_ns(self, end_ns: int) -> int:
-        """When it was lifted, or `end_ns` if it never was."""
+        """Returns when healing was confirmed, or `end_ns` if it never was."""
         return self.ended.time if self.lifted and self.ended is not None else max(end_ns, self.from_ns)
 
     def surely_ns(self, end_ns: int) -> tuple[int, int]:
-        """From when it was proven until somebody began to lift it: then it was in force for certain."""
+        """Returns the interval in which the fault was certainly active: from its confirmation to the request to heal
+        it.
+        """
         begun = self.begun.time if self.begun is not None and self.effective else self.from_ns
         return begun, self.to_ns(end_ns) if self.end is None else max(begun, self.end.time)
 
@@ -71,21 +73,21 @@ class Fault:
 
     @property
     def name(self) -> str:
-        """ "f3 partition isolate-leader n2", short enough to be a label."""
+        """A short label such as "f3 partition isolate-leader n2"."""
         return shorten(" ".join(part for part in (self.id, self.kind, self.variant, self.targets) if part), 60)
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:
-    """Faults in the order in which they were begun. Events without an id (healings) are not faults."""
+    """Returns the faults in injection order. Events without a fault id, such as the final healing, are ignored."""
     faults: dict[str, Fault] = {}
     for event in nemesis:
         if event.fault is not None:
             fault = faults.setdefault(event.fault, Fault(plain(event.fault, 40), plain(event.f, 40)))
-            _place(fault, event)
+            _attach(fault, event)
     return list(faults.values())
 
 
-def _place(fault: Fault, event: Event) -> None:
+def _attach(fault: Fault, event: Event) -> None:
     value = mapping(event.value)
     fault.variant = fault.variant or plain(value.get("variant") or "", 40)
     fault.targets = fault.targets or targets_text(value.get("groups") or value.get("targets"))
@@ -95,7 +97,7 @@ def _place(fault: Fault, event: Event) -> None:
 
 
 def targets_text(targets: Any) -> str:
-    """ "n1 n2 | n3 n4 n5" for two sides, "n1 n2" for nodes, "n1: +200 ms" for a mapping."""
+    """Formats targets as "n1 n2", "n1 n2 | n3 n4 n5" for a partition, or "n1: +200 ms" for a mapping."""
     if targets is None:
         return ""
     if isinstance(targets, dict):
@@ -106,29 +108,29 @@ def targets_text(targets: Any) -> str:
     return plain(targets, 60)
 
 
-def remark(event: Event) -> str:
-    """A note, or a change of the load, by somebody who steered the run."""
+def note_text(event: Event) -> str:
+    """Describes a note or a load change that the user made during a live run."""
     value = mapping(event.value)
     if event.f == NOTE:
         return plain(value.get("text"), 2000)
-    return load_words(value.get("per_second"))
+    return load_text(value.get("per_second"))
 
 
-def load_words(per_second: Any) -> str:
+def load_text(per_second: Any) -> str:
     if per_second is None:
-        return "clients do as much as they can"
+        return "load is unlimited"
     rate = f"{per_second:g}" if isinstance(per_second, float) else plain(per_second, 20)
-    return f"clients do {rate} operations a second" if per_second else "clients pause"
+    return f"load is {rate} ops/s" if per_second else "load is paused"
 
 
 def kinds(faults: Iterable[Fault]) -> list[str]:
-    """The kinds that occur, the known ones first."""
+    """Returns the kinds of fault that occur, starting with the well-known ones."""
     seen = {fault.kind for fault in faults}
     return [*(kind for kind in KNOWN_KINDS if kind in seen), *sorted(seen - set(KNOWN_KINDS))]
 
 
 def colour(kind: str, among: Sequence[str]) -> int:
-    """The number of a kind's colour, from 0 to COLOURS - 1."""
+    """Returns the index of a kind's colour, from 0 to COLOURS - 1."""
     if kind in KNOWN_KINDS:
         return KNOWN_KINDS.index(kind)
     others = [other for other in among if other not in KNOWN_KINDS]

@@ -1,4 +1,4 @@
-"""Verdicts, promises and operations in plain words."""
+"""Formats verdicts, guarantees, operations and quantities as text."""
 
 from __future__ import annotations
 
@@ -10,141 +10,151 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.report.untrusted_values import mapping, mappings, number, plain, shorten, show
+from raftstorm.results.plural import plural
+from raftstorm.results.report.untrusted_values import mapping, mappings, number, plain, shorten, show, whole
 
 RESULT = TypeVar("RESULT", bound=Mapping[str, Any])
 
-PROMISES: Final = (
-    ("list-append", "Some order of the transactions explains every read (strict serializable, or the model named)."),
-    ("rw-register", "Some order of the transactions explains every read (strict serializable, or the model named)."),
-    ("read-consistency", "The reads of each mode reach the level of consistency that the mode promises."),
+GUARANTEES: Final = (
+    ("list-append", "The transactions satisfy the isolation level (strict serializability by default)."),
+    ("rw-register", "The transactions satisfy the isolation level (strict serializability by default)."),
+    ("read-consistency", "Each read mode reaches the consistency level that it guarantees."),
     (
         "linearizable-by-index",
-        "A read shows the state at its log index, which is at least as high as any reported before.",
+        "A read returns the state at its log index, which is at least any index reported earlier.",
     ),
-    ("stale-by-index", "A read shows the state at the log index that its node reports."),
-    ("linearizab", "Every operation takes effect at one instant between its call and its answer."),
-    ("index", "A read shows the state at the log index that its node reports, and that index never goes back."),
-    ("sequential", "All reads fit one order of the writes that keeps the order of each client's own operations."),
-    ("follower", "A client reads its own writes on any node, and never sees the state go back."),
-    ("session", "A client reads its own writes on any node, and never sees the state go back."),
-    ("leader", "A leader's log does not get shorter, and is as long as what was committed before its term."),
-    ("election", "At most one node leads in a term; terms never go back; a node votes once a term."),
+    ("stale-by-index", "A read returns the state at the log index that its node reports."),
+    ("linearizab", "Every operation takes effect at one instant between its invocation and its response."),
+    ("index", "A read returns the state at the log index that its node reports, and that index never decreases."),
+    ("sequential", "All reads fit one order of the writes that preserves each client's program order."),
+    ("follower", "A client reads its own writes on any node, and its reads are monotonic."),
+    ("session", "A client reads its own writes on any node, and its reads are monotonic."),
+    ("leader", "A leader's log never shrinks, and contains everything committed before its term."),
+    ("election", "There is at most one leader per term, terms never decrease, and a node votes once per term."),
     ("state-machine", "Nodes that have applied the same log index have applied the same entries."),
-    ("invented", "A read returns only what somebody had written by then."),
-    ("statistics", "Enough operations of each kind succeed for the run to say something."),
-    ("fault", "Every requested kind of fault really took effect."),
-    ("evidence", "Everything that the run should have left behind is there."),
-    ("run", "The harness itself did everything that it had to do."),
+    ("invented", "A read returns only values that were written."),
+    ("statistics", "Enough operations of each kind succeed for the result to be meaningful."),
+    ("fault", "Every requested kind of fault took effect."),
+    ("evidence", "All files that the run should have recorded are present."),
+    ("run", "The harness completed the run without errors."),
 )
-"""What a checker requires of the cluster, by a part of the checker's name (after its workload's); the first match
-counts."""
+"""What each checker verifies, keyed by a substring of its name. The first match applies."""
 
 NOT_APPLICABLE: Final = "not applicable"
-SYMBOLS: Final = {Verdict.VALID.value: "✓", Verdict.INVALID.value: "✗", Verdict.UNKNOWN.value: "?", NOT_APPLICABLE: "-"}
-_ORDER: Final = (Verdict.INVALID.value, Verdict.UNKNOWN.value, Verdict.VALID.value)
+NOT_PROVEN: Final = "not proven"
+SYMBOLS: Final = {
+    Verdict.INVALID.value: "✗",
+    Verdict.UNKNOWN.value: "?",
+    NOT_PROVEN: "~",
+    Verdict.VALID.value: "✓",
+    NOT_APPLICABLE: "-",
+}
+"""The symbol of each outcome, from the most to the least severe."""
 
 
-def promise(checker: str, details: Mapping[str, Any]) -> str:
-    """A result may have its own words in details["promise"]."""
+def guarantee(checker: str, details: Mapping[str, Any]) -> str:
+    """Describes what a checker verifies. A checker can supply its own text as details["promise"]."""
     if details.get("promise"):
         return plain(details["promise"], 400)
     name = checker.rsplit(": ", 1)[-1].lower()
-    return next((words for part, words in PROMISES if part in name), "")
+    return next((text for substring, text in GUARANTEES if substring in name), "")
 
 
 def outcome(result: Mapping[str, Any]) -> str:
-    """Return the verdict to display for a checker. One that had nothing to check has not passed."""
+    """Returns the verdict to display for a checker. It has not passed if it checked nothing or ran out of budget."""
     verdict = plain(result.get("verdict"), 20)
-    return NOT_APPLICABLE if verdict == Verdict.VALID and result.get("operations") == 0 else verdict
+    if verdict != Verdict.VALID:
+        return verdict
+    if result.get("operations") == 0:
+        return NOT_APPLICABLE
+    return NOT_PROVEN if mapping(result.get("details")).get("proven") is False else verdict
 
 
 def worst_first(results: Iterable[RESULT]) -> list[RESULT]:
-    """Whatever keeps a run from being valid comes first, in any order of the checkers."""
-    place = {word: number for number, word in enumerate(_ORDER)}
-    return sorted(results, key=lambda result: place.get(str(result.get("verdict")), place[Verdict.UNKNOWN.value]))
+    """Sorts checker results by severity."""
+    rank = {name: position for position, name in enumerate(SYMBOLS)}
+    return sorted(results, key=lambda result: rank.get(outcome(result), rank[Verdict.UNKNOWN.value]))
 
 
-def interrupted_words(interrupted: Any) -> str:
-    """ "interrupted after 3.2 s of 30 s"; empty for a run that nobody ended early."""
-    seconds, of = (number(mapping(interrupted).get(name)) for name in ("seconds", "of"))
-    return "" if seconds is None or of is None else f"interrupted after {seconds:.3g} s of {of:g} s"
+def interrupted_text(interrupted: Any) -> str:
+    """Returns "interrupted after 3.2 s of 30 s", or an empty string if the run was not interrupted."""
+    seconds, planned = (number(mapping(interrupted).get(name)) for name in ("seconds", "of"))
+    return "" if seconds is None or planned is None else f"interrupted after {seconds:.3g} s of {planned:g} s"
 
 
-def headline(verdict: Mapping[str, Any] | None) -> tuple[str, str]:
-    """The verdict in a word, and in a sentence."""
+def describe_verdict(verdict: Mapping[str, Any] | None) -> tuple[str, str]:
+    """Returns the verdict as a title and as a sentence."""
     if verdict is None:
-        return "Not judged", "The run ended before its history was checked. What was recorded is below."
-    results = mappings(verdict.get("checkers"))
+        return "Not checked", "The run ended before its history was checked. This page shows what was recorded."
+    results = [result for result in mappings(verdict.get("checkers")) if outcome(result) != NOT_APPLICABLE]
     word = verdict.get("verdict")
-    early = interrupted_words(verdict.get("interrupted"))
-    ended = f" It was {early}." if early else ""
+    early = interrupted_text(verdict.get("interrupted"))
+    suffix = f" The run was {early}." if early else ""
     if word == Verdict.INVALID:
-        return "Invalid", _broken(results) + ended
+        return "Invalid", _describe_failed(results) + suffix
     if word == Verdict.UNKNOWN:
-        return "Unknown", f"Nothing was seen to break, but this run does not prove that everything held.{ended}"
+        return "Unknown", f"No anomaly was found, but the run is inconclusive for the reasons below.{suffix}"
     if word == Verdict.VALID and verdict.get("caveat"):
-        return "Valid", f"{plain(verdict['caveat'], 80).capitalize()}. The table of checkers gives the reason."
+        return f"Valid ({plain(verdict['caveat'], 80)})", "A checker could not finish its search, as explained below."
     if word == Verdict.VALID:
-        return "Valid", _held(verdict, [result for result in results if outcome(result) != NOT_APPLICABLE])
-    return "Not judged", "verdict.json has no known verdict."
+        return "Valid", _describe_passed(verdict, results)
+    return "Not checked", "verdict.json contains no recognized verdict."
 
 
-def _broken(results: Sequence[Mapping[str, Any]]) -> str:
-    broken = [plain(result.get("checker")) for result in results if result.get("verdict") == Verdict.INVALID]
-    if not broken:
-        return "A promise was broken."
-    if len(results) == 1:
-        return f"The promise was broken: {broken[0]}."
-    were = "was" if len(broken) == 1 else "were"
-    return f"{len(broken)} of {len(results)} promises {were} broken: {', '.join(broken)}."
+def _describe_failed(results: Sequence[Mapping[str, Any]]) -> str:
+    failed = [plain(result.get("checker")) for result in results if result.get("verdict") == Verdict.INVALID]
+    if not failed:
+        return "A guarantee was violated."
+    return f"{len(failed)} of {plural(len(results), 'checker')} failed: {', '.join(failed)}."
 
 
-def _held(verdict: Mapping[str, Any], results: Sequence[Mapping[str, Any]]) -> str:
-    total = mapping(verdict.get("operations")).get("total", 0)
-    effective = sum(row.get("effective") or 0 for row in mappings(verdict.get("faults")))
-    faults = f" and {effective:,} faults" if effective else ""
-    held = "The promise" if len(results) == 1 else f"All {len(results)} promises"
-    return f"{held} held, over {plain(f'{total:,}')} operations{faults}."
+def _describe_passed(verdict: Mapping[str, Any], results: Sequence[Mapping[str, Any]]) -> str:
+    total = whole(mapping(verdict.get("operations")).get("total")) or 0
+    effective = sum(whole(row.get("effective")) or 0 for row in mappings(verdict.get("faults")))
+    faults = f" and {plural(effective, 'fault')}" if effective else ""
+    return f"{plural(len(results), 'checker')} passed, over {plural(total, 'operation')}{faults}."
 
 
 def label(operation: Operation) -> str:
-    """ "write 52", "read → 41", "cas 3→4 saw 7", "read failed": the operation as its client saw it."""
+    """Formats an operation as its client saw it: "write 52", "read → 41", "cas 3→4 saw 7" or "read failed"."""
     text = f"{plain(operation.f, 20)} {value_text(operation)}".strip()
     if operation.outcome is EventType.FAIL:
         return f"{text} failed"
     return f"{text} ?" if operation.outcome is EventType.INFO else text
 
 
-def value_text(operation: Operation, most: int = 60) -> str:
-    """The value of a write, the value that a read returned, a compare-and-set as "expected→new"."""
+def value_text(operation: Operation, limit: int = 60) -> str:
+    """Formats a write's argument, a read's result, or a compare-and-set as "expected→new"."""
     if operation.f == "cas" and isinstance(operation.value, list | tuple) and len(operation.value) == 2:
-        expected, new = (show(part, most) for part in operation.value)
-        return f"{expected}→{new}{_seen(operation, most)}"
+        expected, new = (show(part, limit) for part in operation.value)
+        return f"{expected}→{new}{_actual(operation, limit)}"
     if operation.f == "read":
-        return f"→ {show(operation.value, most)}" if operation.outcome is EventType.OK else ""
+        return f"→ {show(operation.value, limit)}" if operation.outcome is EventType.OK else ""
     value = _last_value(operation)
     argument = operation.invoke.value
     if argument not in (None, operation.value) and operation.f not in ("txn", "contains", "watch"):
-        return f"{show(argument, most)} → {show(value, most)}"  # the response does not repeat the argument
-    return _steps(value, most) if operation.f == "txn" and _is_transaction(value) else show(value, most)
+        return f"{show(argument, limit)} → {show(value, limit)}"  # the response does not repeat the argument
+    return _steps(value, limit) if operation.f == "txn" and _is_transaction(value) else show(value, limit)
 
 
 def _is_transaction(value: Any) -> bool:
     return isinstance(value, list) and all(isinstance(step, list) and len(step) == 3 for step in value)
 
 
-def _steps(value: Any, most: int) -> str:
-    """'append x 3, r y [1,2]'"""
-    told = (" ".join([plain(f, 20), plain(key, 20), *([] if what is None else [show(what)])]) for f, key, what in value)
-    return shorten(", ".join(told), most)
+def _steps(value: Any, limit: int) -> str:
+    """Formats a transaction as "append x 3, r y [1,2]"."""
+    steps = (
+        " ".join([plain(f, 20), plain(key, 20), *([] if argument is None else [show(argument)])])
+        for f, key, argument in value
+    )
+    return shorten(", ".join(steps), limit)
 
 
-def _seen(operation: Operation, most: int) -> str:
+def _actual(operation: Operation, limit: int) -> str:
     completion = operation.completion
     if completion is None or completion.actual is msgspec.UNSET:
         return ""
-    return f" saw {show(completion.actual, most)}"
+    return f" saw {show(completion.actual, limit)}"
 
 
 def _last_value(operation: Operation) -> Any:
@@ -154,23 +164,23 @@ def _last_value(operation: Operation) -> Any:
     return completion.value if done and completion is not None else operation.value
 
 
-def outcome_words(operation: Operation) -> str:
+def outcome_text(operation: Operation) -> str:
     if operation.completion is None:
         return "unknown: no completion was recorded"
     error = f" ({plain(operation.completion.error)})" if operation.completion.error else ""
-    words = {EventType.OK: "ok", EventType.FAIL: "failed", EventType.INFO: "unknown"}
-    return words.get(operation.outcome, "unknown") + error
+    names = {EventType.OK: "ok", EventType.FAIL: "failed", EventType.INFO: "unknown"}
+    return names.get(operation.outcome, "unknown") + error
 
 
 def seconds_text(nanoseconds: int, decimals: int = 3) -> str:
-    """Run time in seconds, truncated and not rounded, so that the order shows."""
+    """Formats run time in seconds. It truncates, since rounding could hide the order of two events."""
     scale = 10 ** (9 - decimals)
-    whole, rest = divmod(abs(nanoseconds) // scale, 10**decimals)
-    return f"{'-' if nanoseconds < 0 else ''}{whole}.{rest:0{decimals}d}"
+    seconds, rest = divmod(abs(nanoseconds) // scale, 10**decimals)
+    return f"{'-' if nanoseconds < 0 else ''}{seconds}.{rest:0{decimals}d}"
 
 
 def duration_text(nanoseconds: int) -> str:
-    """ "340 µs", "12.3 ms", "1.24 s" """
+    """Formats a duration as "340 µs", "12.3 ms" or "1.24 s"."""
     if nanoseconds >= 1_000_000_000:
         return f"{nanoseconds / 1e9:.3g} s" if nanoseconds < 100_000_000_000 else f"{nanoseconds / 1e9:.0f} s"
     if nanoseconds >= 1_000_000:

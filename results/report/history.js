@@ -13,15 +13,15 @@ function RunHistory(data) {
 
   const call = summed(data.call), index = summed(data.index), took = Float64Array.from(data.took), outcome = Uint8Array.from(data.outcome);
   const end = call.map((time, i) => time + Math.max(took[i], 0));
-  const anomalyOf = new Map(data.anomalies);  // event index -> number of its contradiction
+  const anomalyOf = new Map(data.anomalies);  // event index -> number of its anomaly
   const word = (name, i) => data[name][i] < 0 ? "" : data.words[name][data[name][i]];
 
-  const contradictionOf = (i) => anomalyOf.get(index[i]) ?? anomalyOf.get(index[i] + data.completed[i]);
-  const isContradicting = new Uint8Array(count), contradicting = [];
+  const anomalyNumber = (i) => anomalyOf.get(index[i]) ?? anomalyOf.get(index[i] + data.completed[i]);
+  const isAnomalous = new Uint8Array(count), anomalous = [];
   if (anomalyOf.size) for (let i = 0; i < count; i++) {
-    if (contradictionOf(i) === undefined) continue;
-    isContradicting[i] = 1;
-    contradicting.push(i);
+    if (anomalyNumber(i) === undefined) continue;
+    isAnomalous[i] = 1;
+    anomalous.push(i);
   }
 
   const kindOf = data.words.f.map((f) => { const kind = TONES.indexOf(f); return kind >= 0 && kind < 4 ? kind : 4; });
@@ -142,7 +142,7 @@ function RunHistory(data) {
     if (field === "process") return (i) => `${data.process[i]}` === wanted;
     if (field === "index") return (i) => `${index[i]}` === wanted || `${index[i] + Math.max(data.completed[i], 0)}` === wanted;
     if (field === "log") return (i) => `${data.log[i]}` === wanted;
-    if (field === "contradiction") return (i) => `${contradictionOf(i) ?? ""}` === wanted;
+    if (field === "anomaly") return (i) => `${anomalyNumber(i) ?? ""}` === wanted;
     if (field === "outcome") return (i) => data.outcomes[data.outcome[i]].startsWith(wanted.toLowerCase());
     if (WORDS.includes(field)) return wordTest(field, wanted);
     return anywhere(part);
@@ -175,7 +175,7 @@ function RunHistory(data) {
     const tests = [...WORDS.map((name) => wordTest(name, wanted)), test(`outcome:${wanted}`)];
     const value = contains(wanted);
     const numeric = /^\d+$/.test(wanted), found = new Set(data.kinds.flatMap((kind, k) => kind.toLowerCase().startsWith(wanted.toLowerCase()) ? [k + 1] : []));
-    return (i) => tests.some((fits) => fits(i)) || value(data.value[i]) || (isContradicting[i] && found.has(contradictionOf(i)))
+    return (i) => tests.some((fits) => fits(i)) || value(data.value[i]) || (isAnomalous[i] && found.has(anomalyNumber(i)))
       || (numeric && (`${data.process[i]}` === wanted || `${index[i]}` === wanted));
   }
 
@@ -195,7 +195,7 @@ function RunHistory(data) {
       ["error", word("error", i)], ["read mode", word("read", i)],
       ["log index", data.log[i] < 0 ? "" : data.log[i]], ["client had seen log index", data.min[i] < 0 ? "" : data.min[i]],
       ["session", word("session", i)], ["events", done ? `${index[i]}, ${index[i] + data.completed[i]}` : `${index[i]}`],
-      ["contradiction", isContradicting[i] ? `${contradictionOf(i)}: ${data.kinds[contradictionOf(i) - 1]}` : ""],
+      ["anomaly", isAnomalous[i] ? `${anomalyNumber(i)}: ${data.kinds[anomalyNumber(i) - 1]}` : ""],
     ].filter(([, text]) => text !== "");
   }
 
@@ -205,7 +205,7 @@ function RunHistory(data) {
     const who = `process ${fields.process}${fields.node ? ` on ${fields.node}` : ""}${fields["log index"] !== undefined ? `, log index ${fields["log index"]}` : ""}`;
     return [
       [fields.key, fields.operation].filter(Boolean).join("  "), `${fields.called} → ${fields.answered}`, who, `${fields.outcome}${fields.error ? `: ${fields.error}` : ""}`,
-      ...(fields.contradiction ? [`part of contradiction ${fields.contradiction}`] : []),
+      ...(fields.anomaly ? [`part of anomaly ${fields.anomaly}`] : []),
     ];
   }
 
@@ -218,7 +218,7 @@ function RunHistory(data) {
 
   return {
     data, count, call, end, took, outcome, index, decades, TONES, tone: (i) => TONES[kinds[i]], measured, answered,
-    between: (from, to) => below(call, to) - below(call, from), rowsBy, matcher, label, described, told, word, contradicting, isContradicting,
+    between: (from, to) => below(call, to) - below(call, from), rowsBy, matcher, label, described, told, word, anomalous, isAnomalous,
     // By the index of the call or of the answer; -1 if there is none.
     byIndex(wanted) {
       for (let i = below(index, wanted + 1) - 1; i >= 0; i--) if (index[i] === wanted || index[i] + data.completed[i] === wanted) return i;

@@ -1,9 +1,8 @@
-"""The whole history as columns, for the explorer in the page: an operation takes about fifty bytes, and a browser
-parses 100,000 of them in a fraction of a second.
+"""Encodes a history as columns for the report's timeline.
 
-Words that repeat (f, key, node, error, ...) are numbered and listed once; -1 means none. Times are microseconds: calls
-as differences from the previous operation, answers as durations. Event indexes likewise. Values are text, since a
-browser's numbers cannot represent every integer.
+An operation takes about 50 bytes, so a browser parses 100,000 of them in a fraction of a second. Repeated strings are
+interned, with -1 for none. Invocation times and event indexes are delta-encoded, and times are in microseconds. Values
+are sent as text, since JavaScript numbers cannot represent every integer.
 """
 
 from __future__ import annotations
@@ -22,13 +21,13 @@ OUTCOMES: Final = {EventType.OK: 0, EventType.FAIL: 1, EventType.INFO: 2}
 OUTCOME_NAMES: Final = ("ok", "fail", "info", "open")
 
 
-class Words:
-    """Numbers texts from 0 in the order of their first occurrence."""
+class StringTable:
+    """Interns strings, numbering them from 0 in order of first occurrence."""
 
     def __init__(self) -> None:
         self.numbers: dict[str, int] = {}
         self._known: dict[str, int] = {}
-        """By the text itself, before it is made safe to show: a history has few of them, and each many times."""
+        """Caches the numbers by unsanitized text, since a history repeats a few strings many times."""
 
     def number(self, text: str | None) -> int:
         if text is None:
@@ -43,32 +42,31 @@ class Words:
 
 
 def columns(operations: Sequence[Operation]) -> dict[str, Any]:
-    """Lists of equal length, one item for each operation in order of invocation; `words` has the meanings of the
-    numbers."""
-    words = {name: Words() for name in ("f", "key", "node", "error", "read", "session")}
+    """Encodes the operations as parallel lists in invocation order. `words` contains the string tables."""
+    words = {name: StringTable() for name in ("f", "key", "node", "error", "read", "session")}
     return {
         "count": len(operations),
         "process": [operation.process for operation in operations],
-        "index": differences([operation.invoked for operation in operations]),
+        "index": delta_encode([operation.invoked for operation in operations]),
         "completed": [_completed(operation) for operation in operations],
-        "call": differences([microseconds(operation.invoke.time) for operation in operations]),
-        "took": [_took(operation) for operation in operations],
+        "call": delta_encode([microseconds(operation.invoke.time) for operation in operations]),
+        "took": [_latency_us(operation) for operation in operations],
         "outcome": [NO_COMPLETION if op.completion is None else OUTCOMES[op.outcome] for op in operations],
         "value": [value_text(operation) for operation in operations],
         "log": [_number(operation.completion, "log_index") for operation in operations],
         "min": [_number(operation.completion, "min_index") for operation in operations],
         "f": [words["f"].number(operation.f) for operation in operations],
         "key": [words["key"].number(operation.key) for operation in operations],
-        "node": _numbered(operations, words["node"], lambda event: event.node),
-        "error": _numbered(operations, words["error"], lambda event: event.error),
-        "read": _numbered(operations, words["read"], lambda event: event.read),
-        "session": _numbered(operations, words["session"], lambda event: event.session),
+        "node": _intern_field(operations, words["node"], lambda event: event.node),
+        "error": _intern_field(operations, words["error"], lambda event: event.error),
+        "read": _intern_field(operations, words["read"], lambda event: event.read),
+        "session": _intern_field(operations, words["session"], lambda event: event.session),
         "words": {name: numbered.listed for name, numbered in words.items()},
     }
 
 
-def differences(values: Sequence[int]) -> list[int]:
-    """The first value, then each one's difference from the one before."""
+def delta_encode(values: Sequence[int]) -> list[int]:
+    """Delta-encodes the values."""
     before = 0
     result = []
     for value in values:
@@ -78,12 +76,12 @@ def differences(values: Sequence[int]) -> list[int]:
 
 
 def _completed(operation: Operation) -> int:
-    """Events from the invocation to the completion; -1 for none."""
+    """Returns the number of events from invocation to completion, or -1 if there is no completion."""
     return -1 if operation.completion is None else operation.completion.index - operation.invoked
 
 
-def _took(operation: Operation) -> int:
-    """Microseconds until the completion, even an unknown one; -1 for none."""
+def _latency_us(operation: Operation) -> int:
+    """Returns the microseconds from invocation to completion, or -1 if there is no completion."""
     if operation.completion is None:
         return -1
     return max(0, microseconds(operation.completion.time) - microseconds(operation.invoke.time))
@@ -94,8 +92,10 @@ def _number(event: Event | None, name: str) -> int:
     return -1 if value is None else min(value, LARGEST_INTEGER)
 
 
-def _numbered(operations: Sequence[Operation], words: Words, field: Callable[[Event], str | None]) -> list[int]:
-    """A field of the completion, otherwise of the invocation, as a number."""
+def _intern_field(
+    operations: Sequence[Operation], words: StringTable, field: Callable[[Event], str | None]
+) -> list[int]:
+    """Interns a field of each completion, falling back to the invocation."""
     numbers = []
     for operation in operations:
         text = None if operation.completion is None else field(operation.completion)
@@ -104,7 +104,7 @@ def _numbered(operations: Sequence[Operation], words: Words, field: Callable[[Ev
 
 
 def fault_rows(faults: Sequence[Fault], kinds: Sequence[str], end_ns: int) -> list[dict[str, Any]]:
-    """Faults that were (or may have been) in force, times in microseconds."""
+    """Returns the faults that were or may have been active, with times in microseconds."""
     return [
         {
             "id": fault.id,

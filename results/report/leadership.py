@@ -1,8 +1,7 @@
-"""Who led when, and each node's clock offset.
+"""Derives each node's role, term and clock offset over time.
 
-There are two sources: the nodes' traces (every change, written by the node itself, with its CLOCK_MONOTONIC) and the
-monitor's polls (status.jsonl, several a second, in run time). Traces are more precise. They are used if they exist and
-their clock is the harness's own (nodes on this machine); otherwise the polls are.
+Node traces record every change and are preferred, provided that they share the harness's monotonic clock, as nodes on
+this machine do. Otherwise the monitor's polls in status.jsonl are used.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
 
-from raftstorm.results.report.run_data import Material
+from raftstorm.results.report.run_data import RunData
 from raftstorm.results.report.untrusted_values import mapping, plain, whole
 
 SLACK_NS: Final = 300_000_000_000
@@ -22,7 +21,7 @@ LEADER: Final = "leader"
 
 @dataclass(frozen=True)
 class Sample:
-    """A node's state at one time. `role` None: it did not answer."""
+    """A node's state at one time. `role` is None if it did not respond."""
 
     time_ns: int
     node: str
@@ -43,8 +42,8 @@ class Span:
     end_ns: int
 
 
-def polled(material: Material) -> list[Sample]:
-    return [sample for status in material.statuses if (sample := _from_status(status)) is not None]
+def samples_from_polls(data: RunData) -> list[Sample]:
+    return [sample for status in data.statuses if (sample := _from_status(status)) is not None]
 
 
 def _from_status(status: Mapping[str, Any]) -> Sample | None:
@@ -57,18 +56,18 @@ def _from_status(status: Mapping[str, Any]) -> Sample | None:
     return Sample(time_ns, plain(node, 40), role, term, whole(status.get("offset_ns")))
 
 
-def traced(material: Material) -> list[Sample]:
-    """Samples from the traces; none if their clock is not the harness's."""
-    base, wall = whole(material.run.get("mono_base_ns")), whole(material.run.get("wall_base_ns"))
+def samples_from_traces(data: RunData) -> list[Sample]:
+    """Returns samples from the traces, or none if the traces use another clock than the harness."""
+    base, wall = whole(data.run.get("mono_base_ns")), whole(data.run.get("wall_base_ns"))
     if base is None:
         return []
     samples = [
         sample
-        for node, trace in material.traces.items()
+        for node, trace in data.traces.items()
         for record in trace
         if (sample := _from_trace(node, record, base, wall)) is not None
     ]
-    fits = all(-SLACK_NS <= sample.time_ns <= material.end_ns + SLACK_NS for sample in samples)
+    fits = all(-SLACK_NS <= sample.time_ns <= data.end_ns + SLACK_NS for sample in samples)
     return samples if fits else []
 
 
@@ -87,9 +86,9 @@ def _from_trace(node: str, record: Mapping[str, Any], base: int, wall_base: int 
     )
 
 
-def best(material: Material) -> list[Sample]:
-    """Traces if their times can be converted to run time, otherwise polls."""
-    return traced(material) or polled(material)
+def load_samples(data: RunData) -> list[Sample]:
+    """Returns samples from the traces if their times can be converted to run time, and otherwise from the polls."""
+    return samples_from_traces(data) or samples_from_polls(data)
 
 
 def by_node(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
@@ -98,8 +97,7 @@ def by_node(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
 
 
 def spans(samples: Iterable[Sample]) -> list[Span]:
-    """The times that each node spent in one role and term, by node and time. A role lasts until the node reports
-    another one; a restart ends it at the node's last sign of life."""
+    """Returns the periods that each node spent in one role and term. A restart ends one at the preceding sample."""
     return [span for node_samples in by_node(samples).values() for span in _node_spans(node_samples)]
 
 
@@ -115,13 +113,13 @@ def _node_spans(samples: Sequence[Sample]) -> Iterator[Span]:
 
 
 def leaders(samples: Iterable[Sample]) -> list[Span]:
-    """The times in which a node believed it was the leader, sorted."""
+    """Returns the periods in which a node believed it was the leader, sorted by start time."""
     held = [span for span in spans(samples) if span.role == LEADER]
     return sorted(held, key=lambda span: (span.begin_ns, span.node))
 
 
-def names(material: Material, samples: Iterable[Sample]) -> list[str]:
-    """Every node of the run, in the order of run.json."""
-    listed = [plain(mapping(node).get("name") or "", 40) for node in material.run.get("nodes") or []]
-    seen = {sample.node for sample in samples} | {plain(node, 40) for node in material.traces}
+def node_names(data: RunData, samples: Iterable[Sample]) -> list[str]:
+    """Returns the names of all nodes, in the order of run.json."""
+    listed = [plain(mapping(node).get("name") or "", 40) for node in data.run.get("nodes") or []]
+    seen = {sample.node for sample in samples} | {plain(node, 40) for node in data.traces}
     return [*dict.fromkeys(name for name in listed if name), *sorted(seen - set(listed))]

@@ -93,7 +93,7 @@ const MessageDiagram = (() => {
     });
   }
 
-  // The operations of contradictions, from call to answer, so that it can be seen what went on meanwhile.
+  // The operations of anomalies, from call to answer, so that it can be seen what went on meanwhile.
   function drawOperations() {
     const first = AXIS + faultRows * LANE, free = Array.from({ length: operationRows }, () => -Infinity);
     operations.forEach((operation) => {
@@ -109,7 +109,7 @@ const MessageDiagram = (() => {
       free[lane] = Math.max(free[lane], to + 4);
       add("rect", { class: "operation", x: left, y: py, width: right - left, height: LANE - 4, rx: Math.min(3, (right - left) / 2) });
       if (!silent) add("text", { class: "small", x: spot, y: py + 11.5, "text-anchor": before ? "end" : "start" }, words);
-      hits.push({ left: left - 2, right: right + 2, top: py, bottom: py + LANE - 4, index: operation.index, about: [`${operation.key} ${operation.text}`.trim(), `part of the contradiction: operation ${operation.number}`, `${Raftstorm.seconds(operation.from)} to ${operation.to === null ? "…" : Raftstorm.seconds(operation.to)}, event ${operation.index}`] });
+      hits.push({ left: left - 2, right: right + 2, top: py, bottom: py + LANE - 4, index: operation.index, about: [`${operation.key} ${operation.text}`.trim(), `part of the anomaly: operation ${operation.number}`, `${Raftstorm.seconds(operation.from)} to ${operation.to === null ? "…" : Raftstorm.seconds(operation.to)}, event ${operation.index}`] });
     });
   }
 

@@ -75,13 +75,13 @@ function OperationRows(history, { most = 380 } = {}) {
     drawMarked(pen, operations, y);
   }
 
-  // What was searched for, chosen, or is part of a contradiction is seen from any distance.
+  // What was searched for, chosen, or is part of an anomaly is seen from any distance.
   function drawMarked(pen, operations, y) {
     let last = -1;
     for (let k = firstAt(operations, pen.axis.from); k < operations.length && call[operations[k]] <= pen.axis.to; k++) {
-      const i = operations[k], px = Math.round(pen.x(call[i])), marked = chosen.has(i) || history.isContradicting[i];
+      const i = operations[k], px = Math.round(pen.x(call[i])), marked = chosen.has(i) || history.isAnomalous[i];
       if (px < pen.left || (!marked && (!isMatch || !isMatch[i] || px === last))) continue;
-      pen.box(history.isContradicting[i] ? "invalid" : "link", px - 1, y + 1, marked ? 3 : 2, size - 3);
+      pen.box(history.isAnomalous[i] ? "invalid" : "link", px - 1, y + 1, marked ? 3 : 2, size - 3);
       last = px;
     }
   }
@@ -96,11 +96,11 @@ function OperationRows(history, { most = 380 } = {}) {
       if (right >= pen.left) pen.box(history.tone(i), left, y + 2, wide, size - 4, alpha);
       if (open) drawTail(pen, operations, k, y, alpha);
       if (wide > 24 && alpha > 0.5) pen.fitting([`${history.word("key", i)} ${history.label(i)}`.trim(), history.label(i), data.value[i] || " "], left + 4, y + size / 2 + 4, wide - 6, { tone: "surface", size: 10.5 });
-      if (history.isContradicting[i] || chosen.has(i)) marks.push([i, left, wide]);
+      if (history.isAnomalous[i] || chosen.has(i)) marks.push([i, left, wide]);
     }
     const { context } = pen;
     for (const [i, left, wide] of marks) {
-      context.strokeStyle = pen.colour(history.isContradicting[i] ? "invalid" : "ink"); context.lineWidth = chosen.has(i) ? 3 : 2;
+      context.strokeStyle = pen.colour(history.isAnomalous[i] ? "invalid" : "ink"); context.lineWidth = chosen.has(i) ? 3 : 2;
       context.strokeRect(left - 1, y + 1, Math.max(wide, 3) + 2, size - 2);
     }
   }
@@ -121,11 +121,11 @@ function OperationRows(history, { most = 380 } = {}) {
     let best = -1, nearest = Infinity;
     for (let k = firstAt(row.operations, time - near); k < row.operations.length && call[row.operations[k]] <= time + near; k++) {
       const i = row.operations[k], away = time < call[i] ? call[i] - time : Math.max(0, time - end[i] - (outcome[i] > FAIL ? 3 * near : 0));
-      const rank = away - (history.isContradicting[i] || chosen.has(i) ? near : 0);
+      const rank = away - (history.isAnomalous[i] || chosen.has(i) ? near : 0);
       if (away <= near && rank < nearest) { nearest = rank; best = i; }
     }
     if (best < 0) return null;
-    if (scale === null || history.isContradicting[best] || chosen.has(best)) return { lines: history.told(best), operation: best };
+    if (scale === null || history.isAnomalous[best] || chosen.has(best)) return { lines: history.told(best), operation: best };
     return aboutCell(row, time, best);
   }
 

@@ -1,7 +1,7 @@
-"""The page: everything filled into the template.
+"""Renders report.html from the templates.
 
-Only scripts with a known hash run (content security policy), and nothing is fetched: even if a value evaded the
-escaping, it could neither run nor call home.
+The content security policy allows only scripts with a known hash and forbids all network access. A value that evaded
+escaping could therefore neither run nor leak data.
 """
 
 from __future__ import annotations
@@ -22,24 +22,26 @@ from markupsafe import Markup
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
 from raftstorm.checkers.history import History
 from raftstorm.results import availability
+from raftstorm.results.headline import headline
+from raftstorm.results.plural import plural
 from raftstorm.results.report import formatting, leadership, timeline_tracks
 from raftstorm.results.report.anomalies import (
-    MOST_DRAWN,
-    MOST_TOLD,
-    Contradiction,
+    MAX_DRAWN,
+    MAX_LISTED,
+    AnomalyView,
     anomalies,
     causes_of,
-    grouped,
-    tell,
+    describe_anomalies,
+    group_by_cause,
 )
-from raftstorm.results.report.anomaly_diagram import MOST_OPERATIONS, Scene, answered_ns, window
-from raftstorm.results.report.cause_links import parts
-from raftstorm.results.report.failure_probability import likely
-from raftstorm.results.report.faults import Fault, colour, kinds, pair, remark
+from raftstorm.results.report.anomaly_diagram import MAX_OPERATIONS, Scene, response_ns, window
+from raftstorm.results.report.cause_links import links
+from raftstorm.results.report.failure_probability import probability_track
+from raftstorm.results.report.faults import Fault, colour, kinds, note_text, pair
 from raftstorm.results.report.history_columns import OUTCOME_NAMES, columns, fault_rows
-from raftstorm.results.report.messages import Picture, fault_bars, message_columns, picture
+from raftstorm.results.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
 from raftstorm.results.report.reads import modes
-from raftstorm.results.report.run_data import Material, lone, read
+from raftstorm.results.report.run_data import RunData, from_history, load_run
 from raftstorm.results.report.untrusted_values import (
     inline,
     is_flat,
@@ -51,9 +53,9 @@ from raftstorm.results.report.untrusted_values import (
     pretty,
     show,
 )
-from raftstorm.results.report.violation_diagram import exchange
+from raftstorm.results.report.violation_diagram import draw_violation
 from raftstorm.results.store import write_atomically
-from raftstorm.results.template_cache import Compiled
+from raftstorm.results.template_cache import TemplateCache
 
 _HERE: Final = Path(__file__).parent
 STYLES: Final = ("shared/style.css", "style.css", "cause.css")
@@ -73,32 +75,31 @@ SCRIPTS: Final = (
 
 
 def render(run_folder: Path) -> Path:
-    """Writes report.html into the run folder and returns its path. The page itself says what is missing from the
-    folder. Raises StoreError if the folder cannot be written."""
+    """Writes report.html into the run directory and returns its path. Raises StoreError if it cannot be written."""
     path = Path(run_folder)
-    html = page(read(path))
+    html = page(load_run(path))
     report = path / "report.html"
     write_atomically(report, html.encode("utf-8", "replace"))
     return report
 
 
 def render_history(path: Path, verdict: Mapping[str, Any], history: History) -> Path:
-    """Writes the page of a single history. Raises StoreError if it cannot be written."""
-    write_atomically(path, page(lone(verdict, history)).encode("utf-8", "replace"))
+    """Writes the report of a standalone history. Raises StoreError if it cannot be written."""
+    write_atomically(path, page(from_history(verdict, history)).encode("utf-8", "replace"))
     return path
 
 
-def page(material: Material) -> str:
-    return _environment().get_template("page.html.j2").render(**_context(material))
+def page(data: RunData) -> str:
+    return _environment().get_template("page.html.j2").render(**_context(data))
 
 
 @cache
 def _environment() -> Environment:
     environment = Environment(
         loader=FileSystemLoader(_HERE),
-        bytecode_cache=Compiled(),
+        bytecode_cache=TemplateCache(),
         autoescape=True,
-        undefined=ChainableUndefined,  # verdict.json of another version must not spoil the report
+        undefined=ChainableUndefined,  # tolerates fields that another version did not write
         trim_blocks=True,
         lstrip_blocks=True,
         keep_trailing_newline=True,
@@ -116,49 +117,53 @@ def _environment() -> Environment:
     environment.tests |= {"flat": is_flat}
     environment.globals |= {
         "label": formatting.label,
-        "answered": answered_ns,
-        "outcome_words": formatting.outcome_words,
-        "parts": parts,
+        "response_time": response_ns,
+        "outcome_text": formatting.outcome_text,
+        "links": links,
+        "plural": plural,
     }
     return environment
 
 
-def _context(material: Material) -> dict[str, Any]:
-    nemesis = [event for event in material.events if event.process == NEMESIS]
+def _context(data: RunData) -> dict[str, Any]:
+    nemesis = [event for event in data.events if event.process == NEMESIS]
     faults = pair(nemesis)
-    samples = leadership.best(material)
+    samples = leadership.load_samples(data)
     fault_kinds = kinds(faults)
-    scene = Scene(faults, fault_kinds, leadership.leaders(samples), material.end_ns)
-    verdict = material.verdict or {}
-    word, sentence = formatting.headline(material.verdict)
-    causes = causes_of(material)
-    contradictions = _with_messages(material, scene, tell(material, scene, causes), samples)
-    messages = _picture(material, contradictions, leadership.names(material, samples))
+    scene = Scene(faults, fault_kinds, leadership.leaders(samples), data.end_ns)
+    verdict = data.verdict or {}
+    word, sentence = formatting.describe_verdict(data.verdict)
+    causes = causes_of(data)
+    views = _with_messages(data, scene, describe_anomalies(data, scene, causes), samples)
+    groups = group_by_cause(views, causes)
+    messages = _message_diagram(data, views, leadership.node_names(data, samples))
     return {
         **_assets(),
-        "name": material.name,
-        "lone": material.lone,
-        "timed": material.timed,
-        "line_of": material.line_of,
-        "run": material.run,
+        "name": data.name,
+        "standalone": data.standalone,
+        "timed": data.timed,
+        "line_of": data.line_of,
+        "run": data.run,
         "verdict": verdict,
         "word": word,
         "sentence": sentence,
         "results": _results(verdict),
         "symbols": formatting.SYMBOLS,
-        "repeat": material.replay_command,
-        "facts": _facts(material, faults),
-        "missing": material.missing,
+        "replay": data.replay_command,
+        "facts": _facts(data, faults),
+        "missing": data.missing,
         "causes": causes,
-        "contradictions": contradictions,
-        "groups": grouped(contradictions, causes),
+        "anomalies": views,
+        "groups": groups,
+        "headline": headline(anomalies(data.verdict), groups[0].clearest.number - 1, causes) if groups else None,
         "messages": messages,
-        "messages_json": None if messages is None else embedded(_messages(messages, scene, contradictions)),
-        "most_drawn": MOST_DRAWN,
-        "untold": max(0, len(anomalies(material.verdict)) - MOST_TOLD),
+        "messages_json": None if messages is None else embed_json(_messages(messages, scene, views)),
+        "unlisted": max(0, len(anomalies(data.verdict)) - MAX_LISTED),
         "modes": modes(verdict),
         "faults": faults,
-        "notes": [(event.time, remark(event)) for event in nemesis if event.f in (LOAD, NOTE) and event.fault is None],
+        "notes": [
+            (event.time, note_text(event)) for event in nemesis if event.f in (LOAD, NOTE) and event.fault is None
+        ],
         "healings": [
             event
             for event in nemesis
@@ -167,39 +172,39 @@ def _context(material: Material) -> dict[str, Any]:
         "colours": {kind: colour(kind, fault_kinds) for kind in fault_kinds},
         "fault_table": mappings(verdict.get("faults")),
         "latencies": mappings(verdict.get("latencies")),
-        **_availability(verdict, faults, fault_kinds, material.end_ns),
-        "end_ns": material.end_ns,
-        "logs": material.logs,
-        "options": mapping(material.run.get("options")),
-        "nodes": mappings(material.run.get("nodes")),
-        "history_json": embedded(_history(material, scene, samples)),
+        **_availability(verdict, faults, fault_kinds, data.end_ns),
+        "end_ns": data.end_ns,
+        "logs": data.logs,
+        "options": mapping(data.run.get("options")),
+        "nodes": mappings(data.run.get("nodes")),
+        "history_json": embed_json(_history(data, scene, samples)),
     }
 
 
 def _with_messages(
-    material: Material, scene: Scene, contradictions: Sequence[Contradiction], samples: Sequence[leadership.Sample]
-) -> Sequence[Contradiction]:
-    """What the simulator found has no operations: its picture are the messages around it."""
-    if material.messages is None:
-        return contradictions
-    nodes, told = leadership.names(material, samples), anomalies(material.verdict)
-    with suppress(OSError):  # it was there a moment ago: what is gone is not shown
+    data: RunData, scene: Scene, views: Sequence[AnomalyView], samples: Sequence[leadership.Sample]
+) -> Sequence[AnomalyView]:
+    """Adds message diagrams to the violations that the simulator detected, which have no operations to draw."""
+    if data.messages is None:
+        return views
+    nodes, listed = leadership.node_names(data, samples), anomalies(data.verdict)
+    with suppress(OSError):  # the file was removed in the meantime
         return [
-            replace(item, drawing=exchange(material.messages, nodes, told[item.number - 1], scene) or item.drawing)
+            replace(item, drawing=draw_violation(data.messages, nodes, listed[item.number - 1], scene) or item.drawing)
             if item.checker == "simulation" and not item.operations
             else item
-            for item in contradictions
+            for item in views
         ]
-    return contradictions
+    return views
 
 
 def _results(verdict: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """The checkers' results, the worst first, each with its promise."""
+    """Returns the checkers' results by severity, each with the guarantee that it verifies."""
     results = [
         {
             **result,
             "outcome": formatting.outcome(result),
-            "promise": formatting.promise(plain(result.get("checker")), mapping(result.get("details"))),
+            "guarantee": formatting.guarantee(plain(result.get("checker")), mapping(result.get("details"))),
         }
         for result in mappings(verdict.get("checkers"))
     ]
@@ -210,100 +215,103 @@ def _availability(
     verdict: Mapping[str, Any], faults: Sequence[Fault], fault_kinds: Sequence[str], end_ns: int
 ) -> dict[str, Any]:
     details = availability.availability(verdict)
-    stretch_s = availability.stretch_s(details)
+    bucket_s = availability.bucket_seconds(details)
     return {
-        "stretch_s": stretch_s,
+        "bucket_s": bucket_s,
         "strips": availability.strips(details),
-        "fault_spans": availability.spans(faults, fault_kinds, end_ns, stretch_s),
+        "fault_spans": availability.spans(faults, fault_kinds, end_ns, bucket_s),
         "normal_rate": details.get("normal_per_s"),
         "recovered": availability.by_fault(details),
+        "failover": availability.failover_text(details),
+        "failovers": availability.failover_rows(details),
+        "recovery": availability.recovery_text(details),
         "recovery_kinds": availability.by_kind(details),
         "recovery_titles": [title for _, title in availability.RECOVERY],
     }
 
 
-def _facts(material: Material, faults: Sequence[Fault]) -> list[tuple[str, str]]:
-    """The run in numbers, counted from the history itself."""
-    outcomes = [operation.outcome for operation in material.operations]
+def _facts(data: RunData, faults: Sequence[Fault]) -> list[tuple[str, str]]:
+    """Returns the key figures of the run, counted from the history."""
+    outcomes = [operation.outcome for operation in data.operations]
     counts = {outcome: outcomes.count(outcome) for outcome in (EventType.OK, EventType.FAIL, EventType.INFO)}
     effective = sum(fault.effective for fault in faults)
-    of_the_run = [
+    run_facts = [
         (f"{effective:,} of {len(faults):,}", "faults took effect"),
-        (f"{len(mappings(material.run.get('nodes'))) or '–'}", "nodes"),
+        (f"{len(mappings(data.run.get('nodes'))) or '–'}", "nodes"),
     ]
     return [
         (f"{len(outcomes):,}", "operations"),
         (f"{counts[EventType.OK]:,}", "ok"),
         (f"{counts[EventType.FAIL]:,}", "failed"),
         (f"{counts[EventType.INFO]:,}", "unknown"),
-        *(of_the_run if not material.lone or faults else []),
-        *([(f"{material.end_ns / 1e9:.1f} s", "of history")] if material.timed else []),
+        *(run_facts if not data.standalone or faults else []),
+        *([(f"{data.end_ns / 1e9:.1f} s", "of history")] if data.timed else []),
     ]
 
 
-def _history(material: Material, scene: Scene, samples: Sequence[leadership.Sample]) -> dict[str, Any]:
-    """All that the timeline draws."""
-    found = anomalies(material.verdict)
-    contradicting = {
+def _history(data: RunData, scene: Scene, samples: Sequence[leadership.Sample]) -> dict[str, Any]:
+    """Returns the data for the interactive timeline."""
+    found = anomalies(data.verdict)
+    anomaly_numbers = {
         index: number
         for number, anomaly in reversed([*enumerate(found, 1)])
         for index in anomaly.get("operations") or []
         if isinstance(index, int)
     }
-    nodes = leadership.names(material, samples)
+    nodes = leadership.node_names(data, samples)
     return {
-        **columns(material.operations),
+        **columns(data.operations),
         "outcomes": OUTCOME_NAMES,
-        "end": microseconds(material.end_ns),
-        "timed": material.timed,
-        "faults": fault_rows(scene.faults, scene.kinds, material.end_ns),
-        "anomalies": [[index, number] for index, number in contradicting.items()],
+        "end": microseconds(data.end_ns),
+        "timed": data.timed,
+        "faults": fault_rows(scene.faults, scene.kinds, data.end_ns),
+        "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
         "kinds": [plain(anomaly.get("kind") or "anomaly", 60) for anomaly in found],
         "nodes": nodes,
         "roles": timeline_tracks.roles(samples, nodes),
         "offsets": timeline_tracks.offsets(samples),
-        "phases": timeline_tracks.phases(material.verdict or {}, material.run),
-        "curve": likely(material.curve),
+        "phases": timeline_tracks.phases(data.verdict or {}, data.run),
+        "curve": probability_track(data.curve),
     }
 
 
-def _picture(material: Material, contradictions: Sequence[Contradiction], names: Sequence[str]) -> Picture | None:
-    """The messages, around the first contradiction that has operations."""
-    if material.messages is None:
+def _message_diagram(data: RunData, views: Sequence[AnomalyView], names: Sequence[str]) -> MessageDiagram | None:
+    """Reads the messages around the first anomaly that has operations."""
+    if data.messages is None:
         return None
-    focus = next((window(item.operations) for item in contradictions if item.operations), None)
+    focus = next((window(item.operations) for item in views if item.operations), None)
     try:
-        return picture(material.messages, names, focus)
+        return read_messages(data.messages, names, focus)
     except OSError:
-        return None  # it was there a moment ago: what is gone is not shown
+        return None  # the file was removed in the meantime
 
 
-def _messages(made: Picture, scene: Scene, contradictions: Sequence[Contradiction]) -> dict[str, Any]:
-    stretch = made.stretch
+def _messages(diagram: MessageDiagram, scene: Scene, views: Sequence[AnomalyView]) -> dict[str, Any]:
+    interval = diagram.interval
     operations = [
         {
             "from": microseconds(operation.invoke.time),
-            "to": None if (end := answered_ns(operation)) is None else microseconds(end),
+            "to": None if (end := response_ns(operation)) is None else microseconds(end),
             "text": f"process {operation.process}: {formatting.label(operation)}",
             "key": "" if operation.key is None else plain(operation.key, 40),
             "index": operation.invoked,
-            "number": f"{item.number}.{place}" if len(contradictions) > 1 else f"{place}",
+            "number": f"{item.number}.{position}" if len(views) > 1 else f"{position}",
         }
-        for item in contradictions[:MOST_DRAWN]
-        for place, operation in enumerate(item.operations[:MOST_OPERATIONS], 1)
-        if operation.invoke.time <= stretch.end_ns and (answered_ns(operation) or stretch.end_ns) >= stretch.begin_ns
+        for item in views[:MAX_DRAWN]
+        for position, operation in enumerate(item.operations[:MAX_OPERATIONS], 1)
+        if operation.invoke.time <= interval.end_ns and (response_ns(operation) or interval.end_ns) >= interval.begin_ns
     ]
-    return {**message_columns(made), "faults": fault_bars(made, scene), "operations": operations}
+    return {**message_columns(diagram), "faults": fault_bars(diagram, scene), "operations": operations}
 
 
-def embedded(data: Any) -> Markup:
-    """JSON that no value in it can end: inside a script element only "<" could. Infinity and NaN become null."""
+def embed_json(data: Any) -> Markup:
+    """Encodes JSON for a script element, escaping "<" so that no value can close it. Infinity and NaN become null."""
     return Markup(msgspec.json.encode(data).decode().replace("<", "\\u003c"))
 
 
 @cache
 def _assets() -> dict[str, Any]:
-    """Styles, scripts, and the policy that lists the scripts' hashes."""
+    """Returns the styles, the scripts, and the content security policy with the scripts' hashes."""
     scripts = [(_HERE / name).read_text("utf-8") for name in SCRIPTS]
     hashes = " ".join(f"'sha256-{_hash(script)}'" for script in scripts)
     policy = f"default-src 'none'; script-src {hashes}; style-src 'unsafe-inline'; img-src data: blob:"

@@ -1,6 +1,4 @@
-"""How consistent and how stale reads were, from the details of the read-consistency checker: for the page and for the
-terminal. As everywhere, nothing is trusted to have the right type.
-"""
+"""Extracts consistency levels and staleness from the read-consistency checker, for the report and the terminal."""
 
 from __future__ import annotations
 
@@ -24,7 +22,7 @@ class LevelRow:
     how: str
     why: str
     jump: str
-    """Event indexes of the operations that show why not, for links into the history."""
+    """The event indexes of the counterexample, for links to the timeline."""
 
     @property
     def mark(self) -> str:
@@ -33,7 +31,7 @@ class LevelRow:
 
 @dataclass(frozen=True)
 class Bar:
-    """Of a histogram: `label` is below it, `count` above it."""
+    """A histogram bar, with `label` below it and `count` above it."""
 
     x: float
     height: float
@@ -42,8 +40,8 @@ class Bar:
 
 
 @dataclass(frozen=True)
-class Why:
-    """A sentence under a title, about the operations with the event indexes in `jump`."""
+class Explanation:
+    """A titled sentence about the operations whose event indexes are in `jump`."""
 
     title: str
     text: str
@@ -65,7 +63,7 @@ class Mode:
     milliseconds: Mapping[str, float]
     versions: Mapping[str, float]
     bars: Sequence[Bar]
-    worst: Sequence[Why]
+    worst: Sequence[Explanation]
 
     @property
     def stale_text(self) -> str:
@@ -73,33 +71,33 @@ class Mode:
 
     @property
     def sentence(self) -> str:
-        """What was reached, compared with the promise."""
+        """Compares the levels that were reached with those that are guaranteed."""
         reached = ", ".join(self.reached) or "none"
         promised = ", ".join(self.promised)
         if not promised:
-            return f"{reached} (nothing was promised)"
+            return f"{reached} (no guarantee)"
         if self.verdict == Verdict.INVALID:
-            return f"{reached} (less than was promised: {promised})"
+            return f"{reached} (weaker than the guarantee: {promised})"
         if self.verdict == Verdict.UNKNOWN:
-            return f"{reached} (whether all that was promised holds is unknown: {promised})"
-        return f"{reached} (more than was promised: {promised})" if self.more else f"{reached} (as promised)"
+            return f"{reached} (the guarantee is undecided: {promised})"
+        return f"{reached} (stronger than the guarantee: {promised})" if self.more else f"{reached} (as guaranteed)"
 
     @property
     def width(self) -> int:
         return _BAR_WIDTH * len(self.bars)
 
     @property
-    def whys(self) -> Sequence[Why]:
-        """Why levels were not reached, each contradiction once, with the weakest level that it breaks last."""
+    def explanations(self) -> Sequence[Explanation]:
+        """Explains why levels were not reached. Levels that share a counterexample are listed together."""
         rows: dict[str, list[LevelRow]] = {}
         for level in self.levels:
             if level.why:
                 rows.setdefault(level.why, []).append(level)
-        return [Why(_not(levels), why, levels[0].jump) for why, levels in rows.items()]
+        return [Explanation(_violated_title(levels), why, levels[0].jump) for why, levels in rows.items()]
 
 
 def modes(verdict: Mapping[str, Any] | None) -> list[Mode]:
-    """All modes that were graded, in the order of verdict.json."""
+    """Returns all checked read modes, in the order of verdict.json."""
     return [
         _mode(plain(result.get("checker")), row)
         for result in mappings((verdict or {}).get("checkers"))
@@ -152,26 +150,26 @@ def _jump(row: Mapping[str, Any]) -> str:
     return ",".join(str(index) for index in indexes if index is not None)
 
 
-def _worst(staleness: Mapping[str, Any]) -> list[Why]:
-    """The stalest read by time, and by versions if that is another one."""
+def _worst(staleness: Mapping[str, Any]) -> list[Explanation]:
+    """Returns the stalest read by time and, if it is a different one, by versions."""
     by_time, by_versions = mapping(staleness.get("worst")), mapping(staleness.get("most_versions"))
     rows = [("Longest", by_time), *([("Most versions", by_versions)] if by_versions != by_time else [])]
-    return [Why(title, plain(row.get("text"), 1000), _jump(row)) for title, row in rows if row]
+    return [Explanation(title, plain(row.get("text"), 1000), _jump(row)) for title, row in rows if row]
 
 
-def _not(levels: Sequence[LevelRow]) -> str:
-    broken = all(level.holds == "no" for level in levels)
-    return f"{'Not' if broken else 'Perhaps not'} {', '.join(level.name for level in levels)}"
+def _violated_title(levels: Sequence[LevelRow]) -> str:
+    violated = all(level.holds == "no" for level in levels)
+    return f"{'Not' if violated else 'Possibly not'} {', '.join(level.name for level in levels)}"
 
 
 def _bars(histogram: Sequence[Any]) -> list[Bar]:
     pairs = [(number(each[0]), whole(each[1])) for each in map(listing, histogram) if len(each) == 2]
     counts = [(end, count) for end, count in pairs if count is not None and count >= 0]
-    most = max((count for _, count in counts), default=0)
+    highest = max((count for _, count in counts), default=0)
     return [
         Bar(
             x=at * _BAR_WIDTH,
-            height=_BAR_HEIGHT * count / most if most else 0.0,
+            height=_BAR_HEIGHT * count / highest if highest else 0.0,
             label="more" if end is None else _milliseconds(end),
             count=count,
         )

@@ -1,5 +1,7 @@
-"""The run folder, read for the report. A run may have been killed at any moment, so any file may be missing or
-incomplete: the report shows what there is, and `missing` says in words what there is not.
+"""Loads a run directory for the report.
+
+A run can be killed at any moment, so any file may be absent or truncated. The report shows what exists, and `missing`
+describes the rest.
 """
 
 from __future__ import annotations
@@ -20,8 +22,8 @@ from raftstorm.results.sanitize import printable
 from raftstorm.results.store import RunFolder
 
 LOG_BYTES: Final = 256 * 1024
-"""Only the end of each log: the last events explain most."""
-CUT: Final = "The last line of history.jsonl is incomplete, because its writer was killed; it is left out."
+"""Only the end of each log is embedded, since the last events usually matter most."""
+TRUNCATED: Final = "The last line of history.jsonl is incomplete because the run was killed. It was ignored."
 T = TypeVar("T")
 
 
@@ -37,8 +39,8 @@ class Log:
 
 
 @dataclass(frozen=True)
-class Material:
-    """Everything from which a report is made."""
+class RunData:
+    """The data from which a report is rendered."""
 
     name: str
     run: Mapping[str, Any]
@@ -50,16 +52,16 @@ class Material:
     logs: Sequence[Log]
     missing: Sequence[str] = field(default_factory=list)
     messages: Path | None = None
-    """messages.jsonl, where there is one."""
+    """The path of messages.jsonl, if it exists."""
     curve: Curve | None = None
-    """How likely the failure was from each moment on, where somebody has asked."""
+    """The failure probability over time, if `raftstorm pinpoint` has measured it."""
     replay_command: str | None = None
-    lone: bool = False
-    """A single history: there is no run that could have left more behind."""
+    standalone: bool = False
+    """True for a history file that does not belong to a run."""
     timed: bool = True
     """Whether the times were recorded (History.timed)."""
     line_of: Callable[[int], int] = lambda index: index + 1
-    """Event index -> the line of the file on which the event is."""
+    """Maps an event index to its line in the file."""
 
     @property
     def end_ns(self) -> int:
@@ -67,11 +69,11 @@ class Material:
         return self.events[-1].time if self.events else 0
 
 
-def read(path: Path) -> Material:
+def load_run(path: Path) -> RunData:
     folder = RunFolder(path)
     missing: list[str] = []
     events, operations = _history(folder, missing)
-    material = Material(
+    data = RunData(
         name=folder.name,
         run=_or_note(folder.run, {}, missing),
         verdict=_or_note(folder.verdict, None, missing),
@@ -85,16 +87,15 @@ def read(path: Path) -> Material:
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )
-    _note_absent(material, missing)
-    return material
+    _note_absent(data, missing)
+    return data
 
 
-def lone(verdict: Mapping[str, Any], history: History) -> Material:
-    """A single history, and its verdict."""
-    missing = [CUT] if history.cut else []
+def from_history(verdict: Mapping[str, Any], history: History) -> RunData:
+    missing = [TRUNCATED] if history.cut else []
     if not history.timed:
-        missing.append("The file has no times: its events are drawn in order, a millisecond apart.")
-    return Material(
+        missing.append("The file has no timestamps, so its events are drawn one millisecond apart.")
+    return RunData(
         name=plain(verdict.get("source") or "a history", 200),
         run={},
         verdict=verdict,
@@ -104,15 +105,15 @@ def lone(verdict: Mapping[str, Any], history: History) -> Material:
         traces={},
         logs=[],
         missing=missing,
-        lone=True,
+        standalone=True,
         timed=history.timed,
         line_of=history.line_of,
     )
 
 
-def _or_note(read: Callable[[], T], default: T, missing: list[str]) -> T:
+def _or_note(load_run: Callable[[], T], default: T, missing: list[str]) -> T:
     try:
-        return read()
+        return load_run()
     except StoreError as error:
         missing.append(str(error))
     except OSError as error:
@@ -120,20 +121,21 @@ def _or_note(read: Callable[[], T], default: T, missing: list[str]) -> T:
     return default
 
 
-def _note_absent(material: Material, missing: list[str]) -> None:
-    if material.run.get("trouble"):
-        missing.append(f"The harness had trouble: {plain(material.run['trouble'], 600)}")
-    if material.verdict is None and not any("verdict.json" in note for note in missing):
+def _note_absent(data: RunData, missing: list[str]) -> None:
+    """Traces and logs are optional, so their absence is worth a note only if the run did not finish."""
+    if data.run.get("trouble"):
+        missing.append(f"Harness error: {plain(data.run['trouble'], 600)}")
+    if data.verdict is not None:
+        return
+    if not any("verdict.json" in note for note in missing):
         missing.append(
-            "There is no verdict.json: the run ended before its history was judged. "
-            f"`raftstorm check {material.name}` judges what was recorded."
+            "There is no verdict.json: the run ended before its history was checked. "
+            f"`raftstorm check {data.name}` checks what was recorded."
         )
-    if not material.statuses:
-        missing.append("There is no status.jsonl, so the monitor's view of the nodes is missing.")
-    if not material.traces:
-        missing.append("There are no traces of the nodes: they are collected only when a run ends in order.")
-    if not material.logs:
-        missing.append("There are no logs: they are collected only when a run ends in order.")
+    if not data.statuses:
+        missing.append("There is no status.jsonl, so the nodes' roles are unknown.")
+    if not any(log.node != "harness" for log in data.logs):
+        missing.append("There are no logs or traces from the nodes: they are collected only when a run finishes.")
 
 
 def _history(folder: RunFolder, missing: list[str]) -> tuple[Sequence[Event], Sequence[Operation]]:
@@ -143,10 +145,10 @@ def _history(folder: RunFolder, missing: list[str]) -> tuple[Sequence[Event], Se
         missing.append(f"There is no history to show: {error}")
         return [], []
     except HistoryError as error:
-        missing.append(f"history.jsonl is shown up to its bad line: {error}.")
+        missing.append(f"history.jsonl is shown up to its first malformed line: {error}.")
         history = _first_lines(folder, error.line - 1)
     if history.cut:
-        missing.append(CUT)
+        missing.append(TRUNCATED)
     return _paired(history, missing)
 
 
@@ -159,7 +161,7 @@ def _paired(history: History, missing: list[str]) -> tuple[Sequence[Event], Sequ
     try:
         return history.events, history.operations
     except HistoryError as error:
-        missing.append(f"history.jsonl is shown up to an event that fits no operation: {error}.")
+        missing.append(f"history.jsonl is shown up to an event that matches no operation: {error}.")
         before = History(history.events[: error.line - 1])
         return before.events, before.operations
 
@@ -172,7 +174,7 @@ def _logs(path: Path, missing: list[str]) -> Sequence[Log]:
 
 
 def _log(file: Path, missing: list[str]) -> Log | None:
-    """The last LOG_BYTES of a log, from the beginning of a line."""
+    """Reads the last LOG_BYTES of a log, starting at a line boundary."""
     try:
         size = file.stat().st_size
         with file.open("rb") as stream:

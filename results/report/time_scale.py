@@ -1,8 +1,8 @@
-"""A time axis for a handful of operations: order exact, distances compressed.
+"""A time axis that preserves order but compresses long intervals.
 
-Operations that contradict each other take milliseconds each and may be many seconds apart. On a linear axis they would
-be invisible. So the axis is piecewise linear between the moments at which one of them begins or ends. Each piece is as
-wide as the logarithm of its duration, and wide enough for the labels of its operations.
+The operations of an anomaly take milliseconds but may be seconds apart, so a linear axis would hide them. This axis is
+piecewise linear between their start and end times. Each piece grows with the logarithm of its duration, and is at least
+as wide as the labels of its operations.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from typing import Final
 MARGIN_BEFORE: Final = 48.0
 MARGIN_AFTER: Final = 72.0
 """Pixels before the first and after the last moment; space for operations that never end."""
-LEAST_WIDTH: Final = 1000.0
-"""Smaller pictures are stretched to this: the neighbours need the space."""
+MIN_WIDTH: Final = 1000.0
+"""Narrower diagrams are stretched to this width, to leave space for neighbouring operations."""
 
 
 @dataclass(frozen=True)
@@ -29,7 +29,7 @@ class Scale:
     positions: Sequence[float]
 
     def at(self, time_ns: int) -> float:
-        """The position of a time; earlier and later times are at the ends."""
+        """Returns the position of a time, clamped to the ends of the axis."""
         moments, positions = self.moments, self.positions
         if time_ns <= moments[0]:
             return positions[0]
@@ -49,34 +49,33 @@ class Scale:
 
 
 def fit(moments: Sequence[int], needs: Sequence[tuple[int, int, float]], left: float) -> Scale:
-    """A scale through all moments that begins at `left` px and gives each (begin ns, end ns, width px) of `needs`,
-    whose ends are moments, at least its width."""
+    """Builds a scale that starts at `left` pixels. Each (start, end, pixels) in `needs` gets at least that width."""
     inner = sorted(set(moments))
     margin = max((inner[-1] - inner[0]) // 12, 2_000_000)
     ordered = [inner[0] - margin, *inner, inner[-1] + margin]
-    place = {moment: number for number, moment in enumerate(ordered)}
+    index_of = {moment: number for number, moment in enumerate(ordered)}
     widths = [natural_width(after - before) for before, after in pairwise(ordered)]
     widths[0], widths[-1] = MARGIN_BEFORE, MARGIN_AFTER
     for begin, end, width in sorted(needs):
-        _widen(widths, place[begin], place[end], width)
+        _widen(widths, index_of[begin], index_of[end], width)
     _stretch(widths)
     return Scale(ordered, list(accumulate(widths, initial=left)))
 
 
 def natural_width(duration_ns: int) -> float:
-    """Pixels for an interval: 34 for 0.1 ms, 60 more for a thousand times that."""
+    """Returns the pixels for an interval: 34 for 0.1 ms, and 60 more for each factor of 1,000."""
     return min(170.0, 14.0 + 20.0 * math.log10(1.0 + max(duration_ns, 0) / 10_000))
 
 
 def _stretch(widths: list[float]) -> None:
     inner = sum(widths[1:-1])
-    wanted = LEAST_WIDTH - widths[0] - widths[-1]
+    wanted = MIN_WIDTH - widths[0] - widths[-1]
     if 0 < inner < wanted:
         widths[1:-1] = [width * wanted / inner for width in widths[1:-1]]
 
 
 def _widen(widths: list[float], first: int, after: int, width: float) -> None:
-    lacking = width - sum(widths[first:after])
-    if lacking > 0 and after > first:
+    shortfall = width - sum(widths[first:after])
+    if shortfall > 0 and after > first:
         for piece in range(first, after):
-            widths[piece] += lacking / (after - first)
+            widths[piece] += shortfall / (after - first)

@@ -1,6 +1,4 @@
-"""What the timeline shows beside operations and faults: roles of the nodes, offsets of their clocks, phases of the run.
-Times are whole microseconds of run time.
-"""
+"""Builds the timeline's tracks for node roles, clock offsets and run phases. Times are microseconds of run time."""
 
 from __future__ import annotations
 
@@ -10,17 +8,17 @@ from typing import Any, Final
 from raftstorm.results.report.leadership import Sample, by_node, spans
 from raftstorm.results.report.untrusted_values import mappings, microseconds, plain, whole
 
-MOST_OFFSETS: Final = 4000
-"""Points of a node's clock curve."""
-LEAST_OFFSET_NS: Final = 1_000_000
-"""Clocks that are never further apart have no curve: there is nothing to see."""
+MAX_OFFSETS: Final = 4000
+"""The limit on points in a node's clock curve."""
+MIN_OFFSET_NS: Final = 1_000_000
+"""The clock track is omitted if no offset reaches this value."""
 
 
 def roles(samples: Iterable[Sample], nodes: Sequence[str]) -> list[list[Any]]:
-    """Node's number, from, to, role and term, by node and time. Nothing for the time when a node did not answer."""
-    place = {name: number for number, name in enumerate(nodes)}
+    """Returns [node index, start, end, role, term] rows, omitting periods in which a node did not respond."""
+    index_of = {name: number for number, name in enumerate(nodes)}
     return [
-        [place[span.node], microseconds(span.begin_ns), microseconds(span.end_ns), span.role, _text(span.term)]
+        [index_of[span.node], microseconds(span.begin_ns), microseconds(span.end_ns), span.role, _text(span.term)]
         for span in spans(samples)
         if span.role is not None
     ]
@@ -31,37 +29,36 @@ def _text(term: int | None) -> str | None:
 
 
 def offsets(samples: Sequence[Sample]) -> dict[str, dict[str, list[float]]]:
-    """Node -> its wall clock minus the harness's, in milliseconds. If there are very many samples, the turning points
-    remain: the minimum and maximum of each interval."""
+    """Maps each node to its wall-clock offset in milliseconds over time, downsampled so as to keep the extremes."""
     points = {
-        node: [(sample.time_ns, sample.offset_ns) for sample in own if sample.offset_ns is not None]
-        for node, own in by_node(samples).items()
+        node: [(sample.time_ns, sample.offset_ns) for sample in series if sample.offset_ns is not None]
+        for node, series in by_node(samples).items()
     }
-    if not any(abs(offset_ns) >= LEAST_OFFSET_NS for own in points.values() for _, offset_ns in own):
+    if not any(abs(offset_ns) >= MIN_OFFSET_NS for series in points.values() for _, offset_ns in series):
         return {}
     return {
         node: {
             "times": [microseconds(time_ns) for time_ns, _ in kept],
             "values": [round(offset_ns / 1e6, 3) for _, offset_ns in kept],
         }
-        for node, own in points.items()
-        if (kept := _thinned(own))
+        for node, series in points.items()
+        if (kept := _downsample(series))
     }
 
 
-def _thinned(points: list[tuple[int, int]]) -> list[tuple[int, int]]:
-    stretch = 2 * len(points) // MOST_OFFSETS
-    if stretch < 2:
+def _downsample(points: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    bucket_size = 2 * len(points) // MAX_OFFSETS
+    if bucket_size < 2:
         return points
     kept: set[tuple[int, int]] = {points[0], points[-1]}
-    for first in range(0, len(points), stretch):
-        part = points[first : first + stretch]
+    for first in range(0, len(points), bucket_size):
+        part = points[first : first + bucket_size]
         kept |= {min(part, key=lambda point: point[1]), max(part, key=lambda point: point[1])}
     return sorted(kept)
 
 
 def phases(*sources: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """The phases of the run, from the first source that has any."""
+    """Returns the run's phases from the first source that has any."""
     for source in sources:
         rows = [
             {"name": plain(phase.get("name") or "", 40), "from": microseconds(begin), "to": microseconds(end)}

@@ -1,6 +1,6 @@
-"""Foreign values made safe to show: nothing in a run folder is trusted to have the right type.
+"""Converts and formats values from a run directory, which cannot be trusted to have the expected type.
 
-Values reach the page as text (a browser cannot hold 2**53 + 1 as a number), times as whole microseconds.
+Values reach the page as text, since JavaScript numbers cannot represent 2**53 + 1.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ import msgspec
 
 from raftstorm.results.sanitize import printable
 
-MOST_CHARACTERS: Final = 200
-MOST_INLINE: Final = 150
+MAX_CHARACTERS: Final = 200
+MAX_INLINE: Final = 150
 """The longest list or mapping, in characters, that is shown on one line."""
 LARGEST_INTEGER: Final = 2**53 - 1
 """The largest integer that a browser represents exactly."""
@@ -35,46 +35,46 @@ def mappings(value: Any) -> list[dict[str, Any]]:
 
 
 def whole(value: Any) -> int | None:
-    """An integer, or None. A float is truncated; a bool is not a number."""
+    """Converts a finite number to an integer by truncation. Returns None for anything else, including booleans."""
     if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(value):
         return None
     return int(value)
 
 
 def number(value: Any) -> float | None:
-    """A finite number, or None."""
+    """Returns a finite number as a float, and None for anything else."""
     if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(value):
         return None
     return float(value)
 
 
 def microseconds(nanoseconds: int) -> int:
-    """Whole microseconds that a browser represents exactly."""
+    """Converts to whole microseconds, clamped to the range that JavaScript represents exactly."""
     return max(-LARGEST_INTEGER, min(LARGEST_INTEGER, nanoseconds // 1000))
 
 
-def shorten(text: str, most: int = MOST_CHARACTERS) -> str:
-    return text if len(text) <= most else text[: most - 1] + "…"
+def shorten(text: str, limit: int = MAX_CHARACTERS) -> str:
+    return text if len(text) <= limit else text[: limit - 1] + "…"
 
 
-def plain(value: Any, most: int = MOST_CHARACTERS) -> str:
-    """Text unchanged, anything else as JSON; on one line and no longer than `most` characters."""
-    return shorten(printable(value), most) if isinstance(value, str) else show(value, most)
+def plain(value: Any, limit: int = MAX_CHARACTERS) -> str:
+    """Formats a string as it is and any other value as JSON, on one line of at most `limit` characters."""
+    return shorten(printable(value), limit) if isinstance(value, str) else show(value, limit)
 
 
-def show(value: Any, most: int = MOST_CHARACTERS) -> str:
-    """A value as JSON text, so that 5 and "5" differ."""
+def show(value: Any, limit: int = MAX_CHARACTERS) -> str:
+    """Formats a value as JSON, so that 5 and "5" differ."""
     if value is msgspec.UNSET or _is_undefined(value):
         return ""
     try:
         text = msgspec.json.encode(value).decode()
     except (TypeError, ValueError, RecursionError):
         text = repr(value)
-    return shorten(printable(text), most)
+    return shorten(printable(text), limit)
 
 
 def option(value: Any) -> str:
-    """An option as people would write it: lists with commas, a dash for nothing."""
+    """Formats an option's value, with commas between list items and a dash for an empty value."""
     if value is None or value == [] or value == "":
         return "–"
     if isinstance(value, list | tuple) and not any(isinstance(item, list | dict) for item in value):
@@ -83,16 +83,16 @@ def option(value: Any) -> str:
 
 
 def pretty(value: Any) -> str:
-    """JSON text over several lines."""
+    """Formats a value as indented JSON."""
     return "\n".join(printable(line) for line in msgspec.json.format(msgspec.json.encode(value)).decode().split("\n"))
 
 
 def is_flat(value: Any) -> bool:
     """Whether a value reads well on one line: a scalar, or a short list or mapping of scalars."""
     if isinstance(value, Mapping):
-        return all(_is_scalar(item) for item in value.values()) and len(inline(value)) <= MOST_INLINE
+        return all(_is_scalar(item) for item in value.values()) and len(inline(value)) <= MAX_INLINE
     if isinstance(value, list | tuple):
-        return all(is_flat(item) for item in value) and len(inline(value)) <= MOST_INLINE
+        return all(is_flat(item) for item in value) and len(inline(value)) <= MAX_INLINE
     return _is_scalar(value)
 
 
@@ -101,7 +101,7 @@ def _is_scalar(value: Any) -> bool:
 
 
 def inline(value: Any) -> str:
-    """A flat value on one line: "n1: 5, n2: 6", "n1 n2 | n3", "refused"."""
+    """Formats a flat value on one line, as in "n1: 5, n2: 6" or "n1 n2 | n3"."""
     if isinstance(value, Mapping):
         return ", ".join(f"{plain(name, 60)}: {inline(item)}" for name, item in value.items()) or "none"
     if isinstance(value, list | tuple):
@@ -110,12 +110,12 @@ def inline(value: Any) -> str:
     return plain(value, 400)
 
 
-def columns_wide(text: str) -> int:
-    """The columns that a text takes in a fixed-width font: East Asian characters take two."""
+def display_width(text: str) -> int:
+    """Returns the width of a text in a monospace font, where East Asian characters take two columns."""
     return sum(2 if unicodedata.east_asian_width(character) in "WF" else 1 for character in text)
 
 
 def _is_undefined(value: Any) -> bool:
-    """A value that a template used but that does not exist. There are such values only in templates."""
+    """Detects Jinja's placeholder for a missing value, without importing Jinja."""
     jinja2 = sys.modules.get("jinja2")
     return jinja2 is not None and isinstance(value, jinja2.Undefined)

@@ -1,8 +1,7 @@
-"""The messages around a finding of the simulator, which has no operations to draw: a Lamport diagram that also prints.
+"""Lays out the messages that led to an invariant violation in the simulator, as a static Lamport diagram.
 
-Each node is a row, each message an arrow. Only the last ones that the guilty node sent or got are drawn: for a rule
-about elections the votes of that term, for others all but routine. As between contradicting operations, order is exact,
-but long intervals are drawn shorter (scale.py).
+Each node is a row and each message an arrow. Only the last messages of the offending node are drawn: that term's votes
+for an election invariant, and otherwise everything except routine traffic such as heartbeats.
 """
 
 from __future__ import annotations
@@ -31,15 +30,15 @@ from raftstorm.results.report.messages import Record, records
 from raftstorm.results.report.time_scale import Scale, fit
 from raftstorm.results.report.untrusted_values import listing, plain, shorten, whole
 
-MOST_MESSAGES: Final = 12
-MOST_NODES: Final = 9
-MOST_WIDTH: Final = 1130.0
-"""Pixels: what fits into the head of the page. The oldest messages go first."""
-FEWEST_MESSAGES: Final = 4
+MAX_MESSAGES: Final = 12
+MAX_NODES: Final = 9
+MAX_WIDTH: Final = 1130.0
+"""The pixels available at the top of the page. The oldest messages are dropped to fit."""
+MIN_MESSAGES: Final = 4
 ROW: Final = 44.0
 FEW_NODES: Final = 3
-FEW_ROW: Final = 78.0
-"""Where there is room, words hide less of the arrows."""
+TALL_ROW: Final = 78.0
+"""Diagrams with few nodes get taller rows, so that labels cover less of the arrows."""
 _FOUND_AT: Final = re.compile(r"at (\d+\.\d+) s: ")
 _ABOUT_ELECTIONS: Final = re.compile("vote|elect|leader-a-term|lease|depose|terms")
 _VOTES: Final = ("RequestVote", "VoteResponse")
@@ -51,7 +50,7 @@ _Down = tuple[str, int, int | None]
 
 
 _OPEN_NS: Final = 2**63
-"""The end of what goes on."""
+"""The end time of an interval that has not ended."""
 
 
 @dataclass
@@ -62,41 +61,40 @@ class _Message:
     text: str
     term: int | None
     until_ns: int | None = None
-    """When it arrived or was lost; None for one that was under way."""
+    """When the message was delivered or lost, or None if it was still in flight."""
     lost: bool = False
 
 
-def exchange(path: Path, nodes: Sequence[str], anomaly: Mapping[str, Any], scene: Scene) -> Drawing | None:
-    """`anomaly`: as verdict.json has it. None if there is nothing to draw. Raises OSError."""
+def draw_violation(path: Path, nodes: Sequence[str], anomaly: Mapping[str, Any], scene: Scene) -> Drawing | None:
+    """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
     details = anomaly.get("details") or {}
     at = _FOUND_AT.match(plain(anomaly.get("text") or "", 4000))
     found_ns = round(float(at[1]) * 1e9) if at else scene.end_ns
     named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
-    reading = _Reading({*nodes} & named or {*nodes}, plain(details.get("rule") or ""), whole(details.get("term")))
-    reading.read(path, found_ns + 500_000)  # it is given to the millisecond
-    messages = sorted(reading.votes or reading.others, key=lambda message: message.sent_ns)
+    reader = _Reader({*nodes} & named or {*nodes}, plain(details.get("rule") or ""), whole(details.get("term")))
+    reader.read(path, found_ns + 500_000)  # the time was rounded to milliseconds
+    messages = sorted(reader.votes or reader.others, key=lambda message: message.sent_ns)
     found_ns = max([found_ns, *(message.until_ns or 0 for message in messages)])
-    return _draw(messages, reading, nodes, found_ns, details.get("node"), scene) if messages else None
+    return _draw(messages, reader, nodes, found_ns, details.get("node"), scene) if messages else None
 
 
-class _Reading:
-    """`votes`, `others`: the last messages of these nodes until something was found. `downs`: when nodes crashed and
-    started. `leading`: who believed that it led."""
+class _Reader:
+    """Collects the offenders' last messages, the periods in which nodes were down, and the leaders."""
 
-    def __init__(self, guilty: set[str], rule: str, term: int | None) -> None:
-        self._guilty, self._term = guilty, term
+    def __init__(self, offender: set[str], rule: str, term: int | None) -> None:
+        self._offenders, self._term = offender, term
         self._elections = _ABOUT_ELECTIONS.search(rule) is not None
-        self.votes: deque[_Message] = deque(maxlen=MOST_MESSAGES)
-        self.others: deque[_Message] = deque(maxlen=MOST_MESSAGES)
+        self.votes: deque[_Message] = deque(maxlen=MAX_MESSAGES)
+        self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.downs: list[_Down] = []
-        self.leading: list[Span] = []
+        self.leader_spans: list[Span] = []
 
     def read(self, path: Path, until_ns: int) -> None:
         sent: dict[Any, _Message] = {}
         for time, event, record in records(path):
             if time > until_ns:
                 return
-            if event == "send" and {plain(record.node, 40), plain(record.peer, 40)} & self._guilty:
+            if event == "send" and {plain(record.node, 40), plain(record.peer, 40)} & self._offenders:
                 self._send(time, record, sent)
             elif event in ("deliver", "drop") and (message := sent.pop(plain(record.message, 30), None)):
                 message.until_ns, message.lost = time, event == "drop"
@@ -109,13 +107,15 @@ class _Reading:
                 self._start(time, plain(record.node, 40))
 
     def _role(self, time: int, node: str, role: Any, term: int | None) -> None:
-        """A leader that says so again, because it has committed more, goes on leading."""
-        last = next((span for span in reversed(self.leading) if span.node == node and span.end_ns == _OPEN_NS), None)
+        """Extends the current span if a leader repeats its role, as it does after each commit."""
+        last = next(
+            (span for span in reversed(self.leader_spans) if span.node == node and span.end_ns == _OPEN_NS), None
+        )
         if last is not None and (role, term) != (last.role, last.term):
-            self.leading[self.leading.index(last)] = replace(last, end_ns=time)
+            self.leader_spans[self.leader_spans.index(last)] = replace(last, end_ns=time)
             last = None
         if last is None and role == LEADER:
-            self.leading.append(Span(node, LEADER, term, time, _OPEN_NS))
+            self.leader_spans.append(Span(node, LEADER, term, time, _OPEN_NS))
 
     def _start(self, time: int, node: str) -> None:
         self.downs = [(name, at, time if end is None and name == node else end) for name, at, end in self.downs]
@@ -134,27 +134,27 @@ class _Reading:
 
 def _draw(
     messages: Sequence[_Message],
-    reading: _Reading,
+    reader: _Reader,
     nodes: Sequence[str],
     found_ns: int,
-    guilty: Any,
+    offender: Any,
     scene: Scene,
 ) -> Drawing:
-    talking = {name for message in messages for name in (message.sender, message.receiver)}
-    shown = [name for name in nodes if name in talking or name == guilty][:MOST_NODES]
-    downs = [down for down in reading.downs if down[0] in shown]
+    participants = {name for message in messages for name in (message.sender, message.receiver)}
+    shown = [name for name in nodes if name in participants or name == offender][:MAX_NODES]
+    downs = [down for down in reader.downs if down[0] in shown]
     scale = _scale(messages, downs, found_ns)
-    while scale.positions[-1] > MOST_WIDTH and len(messages) > FEWEST_MESSAGES:
+    while scale.positions[-1] > MAX_WIDTH and len(messages) > MIN_MESSAGES:
         messages = messages[1:]
         scale = _scale(messages, downs, found_ns)
     picture = Drawing(right=scale.positions[-1], width=scale.positions[-1] + 8)
     draw_faults(picture, scene, scale)
     picture.rows_top = picture.height
-    row = FEW_ROW if len(shown) <= FEW_NODES else ROW
+    row = TALL_ROW if len(shown) <= FEW_NODES else ROW
     rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
     picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
     picture.height = picture.rows_bottom = picture.height + ROW + row * (len(shown) - 1) + 4
-    for span in reading.leading:
+    for span in reader.leader_spans:
         if span.node in rails and span.end_ns >= scale.begin_ns:
             until = replace(span, end_ns=min(span.end_ns, found_ns))
             picture.leaders.append(leader_bar(until, scale, rails[span.node] - 8))
@@ -162,7 +162,7 @@ def _draw(
         if (down[2] or found_ns) >= scale.begin_ns:
             picture.leaders.append(_down(down, scale, rails[down[0]] - 8, found_ns))
     _draw_messages(picture, [one for one in messages if {one.sender, one.receiver} <= {*rails}], rails, scale)
-    picture.found = [Label(scale.at(found_ns), rail, "") for name, rail in rails.items() if name == guilty]
+    picture.found = [Label(scale.at(found_ns), rail, "") for name, rail in rails.items() if name == offender]
     draw_axis(picture, (), scale)
     return picture
 
@@ -173,8 +173,8 @@ def _scale(messages: Sequence[_Message], downs: Sequence[_Down], found_ns: int) 
     return fit(moments, (), GUTTER)
 
 
-def _words(message: _Message) -> str:
-    """What it is, and the first thing that it says."""
+def _label(message: _Message) -> str:
+    """Returns the message's type and first field."""
     return shorten(message.text.split(",", 1)[0].removesuffix(" True"), 30)
 
 
@@ -186,25 +186,25 @@ def _down(down: _Down, scale: Scale, y: float, found_ns: int) -> Bar:
 
 
 def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
-    """In each row, words that would run into those before them are left out: the title has them all."""
+    """Omits labels that would overlap; the tooltip always has the full text."""
     free: dict[float, float] = {}
     for message in messages:
         x, rail, other = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
         side = 9 if other > rail else -9
         arrived = message.until_ns is not None and not message.lost
         end_x = scale.positions[-1] if message.until_ns is None else scale.at(message.until_ns)
-        words, text_y = _words(message), rail + (20 if side > 0 else -12)
-        text_x = min(x + 6, scale.positions[-1] - SMALL_PX * len(words))
+        label, text_y = _label(message), rail + (20 if side > 0 else -12)
+        text_x = min(x + 6, scale.positions[-1] - SMALL_PX * len(label))
         fits = free.get(text_y, 0.0) <= text_x
         if fits:
-            free[text_y] = text_x + 6 + SMALL_PX * len(words)
+            free[text_y] = text_x + 6 + SMALL_PX * len(label)
         picture.arrows.append(
             Arrow(
                 x=x,
                 y=rail + side,
                 end_x=end_x,
                 end_y=other - side if arrived else (rail + other) / 2,
-                text=words if fits else "",
+                text=label if fits else "",
                 text_x=text_x,
                 text_y=text_y,
                 title=f"{message.sender} to {message.receiver}: {message.text}{' (lost)' if message.lost else ''}",

@@ -12,7 +12,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.transactions import ListAppend
 from raftstorm.results.report import render
-from raftstorm.results.report.cycle_diagram import MOST_BOXES, Box, Ring, ring
+from raftstorm.results.report.cycle_diagram import MAX_BOXES, Box, CycleDiagram, draw_cycle
 from tests.checkers.transactions.histories import Txn, history
 from tests.results.folders import HOSTILE, write_json
 
@@ -54,13 +54,13 @@ def overlap(one: Box, other: Box) -> bool:
     )
 
 
-def drawn(count: int) -> Ring:
-    picture = ring(details(count))
+def drawn(count: int) -> CycleDiagram:
+    picture = draw_cycle(details(count))
     assert picture is not None
     return picture
 
 
-@pytest.mark.parametrize("count", range(2, MOST_BOXES + 1))
+@pytest.mark.parametrize("count", range(2, MAX_BOXES + 1))
 def test_nothing_lies_on_anything_else(count: int) -> None:
     picture = drawn(count)
     boxes = picture.boxes
@@ -84,13 +84,13 @@ def test_nothing_lies_on_anything_else(count: int) -> None:
         details(2, edges=[]),
         details(2, nodes=[]),
         details(1),
-        details(MOST_BOXES + 1),
+        details(MAX_BOXES + 1),
         details(2, edges=[{"from": "T1", "to": "T9", "type": "ww"}, {"from": "T2", "to": "T1", "type": "ww"}]),
         details(2, edges=[{"from": ["T1"], "to": "T2", "type": "ww"}, {"from": "T2", "to": "T1", "type": {}}]),
     ],
 )
 def test_what_cannot_be_drawn_is_left_to_words(odd: dict[str, Any]) -> None:
-    assert ring(odd) is None
+    assert draw_cycle(odd) is None
 
 
 def test_the_report_draws_and_tells_the_circle(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.results.comments import FILE, LONGEST, add_comment, read_comments
+from raftstorm.results.comments import FILE, MAX_TEXT, add_comment, read_comments
 from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Filters, Index
 from tests.results.test_index import write
@@ -24,7 +24,7 @@ def test_comments_are_read_as_they_were_said(tmp_path: Path) -> None:
     assert (second.text, second.by, second.operation) == ("\\udcff not UTF-8", "", None)
 
 
-@pytest.mark.parametrize("text", ["", " \n", "x" * (LONGEST + 1)])
+@pytest.mark.parametrize("text", ["", " \n", "x" * (MAX_TEXT + 1)])
 def test_what_is_no_comment(tmp_path: Path, text: str) -> None:
     with pytest.raises(StoreError):
         add_comment(tmp_path, text)

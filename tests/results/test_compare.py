@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.compare import Part, Side, compare, read_side
-from raftstorm.results.compare.fault_alignment import aligned
+from raftstorm.results.compare import ComparedRun, Section, compare, load_compared_run
+from raftstorm.results.compare.fault_alignment import align_faults
 from raftstorm.results.compare.rows import Tone, figure
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.store import RunFolder
@@ -39,15 +39,15 @@ def test_faults_are_aligned_by_kind_and_order() -> None:
     def faults(kinds: str) -> list[Fault]:
         return [Fault(f"{kind}{place}", kind) for place, kind in enumerate(kinds)]
 
-    pairs = [(one and one.id, other and other.id) for one, other in aligned(faults("kpkc"), faults("pkkcx"))]
+    pairs = [(one and one.id, other and other.id) for one, other in align_faults(faults("kpkc"), faults("pkkcx"))]
     assert pairs == [("k0", None), ("p1", "p0"), ("k2", "k1"), (None, "k2"), ("c3", "c3"), (None, "x4")]
 
 
-def side(verdict: Mapping[str, Any], **run: Any) -> Side:
-    return Side("a", run, verdict, [])
+def side(verdict: Mapping[str, Any], **run: Any) -> ComparedRun:
+    return ComparedRun("a", run, verdict, [])
 
 
-def rows(parts: Sequence[Part], title: str) -> list[tuple[str, str, str]]:
+def rows(parts: Sequence[Section], title: str) -> list[tuple[str, str, str]]:
     return [(row.what, row.one, row.other) for part in parts if part.title == title for row in part.rows]
 
 
@@ -78,7 +78,7 @@ def test_runs_are_read_whatever_is_in_them(tmp_path: Path, capsys: pytest.Captur
     write_hostile(tmp_path / "hostile")
     (tmp_path / "begun").mkdir()
     (tmp_path / "begun" / "run.json").write_text('{"seed": 3}')
-    sides = [read_side(RunFolder(tmp_path / name)) for name in ("whole", "hostile", "begun")]
+    sides = [load_compared_run(RunFolder(tmp_path / name)) for name in ("whole", "hostile", "begun")]
     for one in sides:
         for other in sides:
             assert compare(one, other)[0].title == "verdict"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.results.cause.claims import Cause
-from raftstorm.results.report.anomalies import Contradiction, grouped
+from raftstorm.results.report.anomalies import AnomalyView, group_by_cause
 
 
 @pytest.mark.parametrize(
@@ -14,7 +14,7 @@ from raftstorm.results.report.anomalies import Contradiction, grouped
 def test_the_picture_is_of_what_the_sentence_tells(sentence: str, pictured: int) -> None:
     """What the simulator saw is a sentence of its own. Others join what clients saw."""
     texts = ["process 4 read 1", "n1 has forgotten its vote"]
-    found = [Contradiction(place, "", text, None, "", {}, [], 0) for place, text in enumerate(texts, 1)]
-    (group,) = grouped(found, [Cause(rule="a rule", text=sentence, claims=(), anomalies=(0, 1))])
+    found = [AnomalyView(place, "", text, None, "", {}, [], 0) for place, text in enumerate(texts, 1)]
+    (group,) = group_by_cause(found, [Cause(rule="a rule", text=sentence, claims=(), anomalies=(0, 1))])
     assert group.clearest.number == 1
-    assert group.proof.number == pictured
+    assert group.illustrated.number == pictured

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.results.errors import StoreError
 from raftstorm.results.failure_curve import Curve, Point, Step, read_curve, render_curve, save_curve
 from raftstorm.results.report import render
-from raftstorm.results.report.failure_probability import likely
+from raftstorm.results.report.failure_probability import probability_track
 from tests.results.folders import make
 
 BEFORE, AFTER = Point(3.804, 14, 30), Point(3.81, 30, 30)
@@ -59,7 +59,7 @@ def test_it_is_a_track_of_the_report(tmp_path: Path) -> None:
     run = make(tmp_path / "run", operations=50, seconds=5)
     assert '"curve":null' in render(run).read_text()
     save_curve(run, CURVE)
-    told = likely(CURVE)
+    told = probability_track(CURVE)
     assert told is not None
     assert told["step"] == [3_804_000, 3_810_000]
     assert '"points":[[500000,0,30],[3804000,30,60],[3810000,60,60]]' in render(run).read_text()

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.results.report.anomaly_diagram import Drawing, Scene
-from raftstorm.results.report.violation_diagram import MOST_WIDTH, exchange
+from raftstorm.results.report.violation_diagram import MAX_WIDTH, draw_violation
 from tests.results.folders import write_lines
 
 NODES = ["n1", "n2", "n3"]
@@ -55,7 +55,7 @@ STORY = [
 def drawn(path: Path, rule: str, lines: list[dict[str, Any]], **details: Any) -> Drawing | None:
     write_lines(path / "messages.jsonl", lines)
     anomaly = {"text": "at 4.000 s: it is broken", "details": {"rule": rule, "node": "n1", **details}}
-    return exchange(path / "messages.jsonl", NODES, anomaly, SCENE)
+    return draw_violation(path / "messages.jsonl", NODES, anomaly, SCENE)
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def test_the_last_ones_are_drawn_as_far_as_there_is_room(tmp_path: Path) -> None
     many = [line for at in range(300) for line in said(1 + at / 100, "n1", "n2", f"AppendEntries: {at}")]
     picture = drawn(tmp_path, "logs-match", many)
     assert picture is not None
-    assert picture.right <= MOST_WIDTH
+    assert picture.right <= MAX_WIDTH
     assert picture.arrows[-1].title == "n1 to n2: AppendEntries: 299"
 
 

@@ -11,13 +11,13 @@ import pytest
 from raftstorm.results.report import render
 from raftstorm.results.report.messages import (
     DELIVERED,
+    IN_FLIGHT,
     LOST,
-    MOST_MESSAGES,
-    UNDER_WAY,
-    Picture,
-    Stretch,
+    MAX_MESSAGES,
+    Interval,
+    MessageDiagram,
     message_columns,
-    picture,
+    read_messages,
 )
 from tests.paths import manual_page
 from tests.results.folders import make, write_lines
@@ -31,9 +31,9 @@ APPEND = {"event": "send", "node": "n1", "peer": "n2", "text": "AppendEntries"}
 
 def picture_of(
     folder: Path, lines: list[dict[str, Any]], *, focus: tuple[int, int] | None = None, nodes: list[str] = THREE
-) -> Picture:
+) -> MessageDiagram:
     write_lines(folder / "messages.jsonl", lines)
-    made = picture(folder / "messages.jsonl", nodes, focus)
+    made = read_messages(folder / "messages.jsonl", nodes, focus)
     assert made is not None
     return made
 
@@ -51,12 +51,12 @@ def test_what_became_of_each_message(tmp_path: Path) -> None:
             {"time": 9000, "event": "deliver", "node": "n2", "peer": "n1", "message": 99},
         ],
     )
-    rows = [(m.number, m.sent_ns, m.fate, m.until_ns, m.why, m.again) for m in made.messages]
+    rows = [(m.number, m.sent_ns, m.status, m.until_ns, m.reason, m.duplicate) for m in made.messages]
     assert rows == [
         ("1", 1000, DELIVERED, 4000, "", False),
         ("1", 1000, DELIVERED, 9000, "", True),
         ("2", 2000, LOST, 5000, "cut by f1", False),
-        ("3", 3000, UNDER_WAY, 0, "", False),
+        ("3", 3000, IN_FLIGHT, 0, "", False),
     ]
     columns = message_columns(made)
     assert (columns["sent"], columns["took"]) == ([1, 0, 1, 1], [3, 8, 3, -1])
@@ -99,7 +99,7 @@ def test_a_role_that_is_said_again_is_one_and_may_say_how_far_is_committed(tmp_p
 def test_little_is_embedded_whole_and_its_end_is_shown(tmp_path: Path) -> None:
     lines = [{"time": number * SECOND, "message": number, **APPEND} for number in range(11)]
     made = picture_of(tmp_path, lines)
-    assert (made.stretch, made.first) == (Stretch(0, 10 * SECOND), Stretch(8 * SECOND, 10 * SECOND))
+    assert (made.interval, made.first) == (Interval(0, 10 * SECOND), Interval(8 * SECOND, 10 * SECOND))
     assert (made.total, len(made.messages), made.focused) == (11, 11, False)
 
 
@@ -125,29 +125,29 @@ def many(count: int) -> list[dict[str, Any]]:
     ],
 )
 def test_of_many_those_around_the_contradiction_are_embedded(
-    focus_s: tuple[float, float] | None, first: tuple[float, float], stretch: tuple[float, float], tmp_path: Path
+    focus_s: tuple[float, float] | None, first: tuple[float, float], interval: tuple[float, float], tmp_path: Path
 ) -> None:
     focus = None if focus_s is None else (round(focus_s[0] * SECOND), round(focus_s[1] * SECOND))
     made = picture_of(tmp_path, many(10_000), focus=focus)
     assert seconds(made.first) == first
-    assert seconds(made.stretch) == pytest.approx(stretch, abs=0.02)
-    assert MOST_MESSAGES - 2 <= len(made.messages) <= MOST_MESSAGES
+    assert seconds(made.interval) == pytest.approx(interval, abs=0.02)
+    assert MAX_MESSAGES - 2 <= len(made.messages) <= MAX_MESSAGES
     assert made.total == 10_000
-    assert made.first.begin_ns >= made.stretch.begin_ns
-    assert made.first.end_ns <= made.stretch.end_ns
+    assert made.first.begin_ns >= made.interval.begin_ns
+    assert made.first.end_ns <= made.interval.end_ns
     # What was true before is still known.
-    assert made.roles == [(0, made.stretch.begin_ns, made.stretch.end_ns, "leader", 5)]
+    assert made.roles == [(0, made.interval.begin_ns, made.interval.end_ns, "leader", 5)]
 
 
-def seconds(stretch: Stretch) -> tuple[float, float]:
-    return stretch.begin_ns / SECOND, stretch.end_ns / SECOND
+def seconds(interval: Interval) -> tuple[float, float]:
+    return interval.begin_ns / SECOND, interval.end_ns / SECOND
 
 
 def test_too_many_around_the_contradiction_leave_its_end(tmp_path: Path) -> None:
     lines = [{"time": 2 * SECOND + number * 100_000, "message": number, **APPEND} for number in range(10_000)]
     made = picture_of(tmp_path, lines, focus=(2 * SECOND, 2 * SECOND + 900_000_000))
-    assert len(made.messages) == MOST_MESSAGES
-    assert made.first.begin_ns < 2 * SECOND + 900_000_000 < made.first.end_ns <= made.stretch.end_ns
+    assert len(made.messages) == MAX_MESSAGES
+    assert made.first.begin_ns < 2 * SECOND + 900_000_000 < made.first.end_ns <= made.interval.end_ns
 
 
 def test_nodes_stand_in_the_order_of_the_run(tmp_path: Path) -> None:
@@ -168,7 +168,7 @@ def test_nodes_stand_in_the_order_of_the_run(tmp_path: Path) -> None:
 )
 def test_a_file_without_records_draws_nothing(content: bytes, tmp_path: Path) -> None:
     (tmp_path / "messages.jsonl").write_bytes(content)
-    assert picture(tmp_path / "messages.jsonl", THREE, None) is None
+    assert read_messages(tmp_path / "messages.jsonl", THREE, None) is None
     assert "messages" not in Page(render(tmp_path)).ids
 
 
@@ -188,7 +188,7 @@ def test_the_page_says_what_it_holds(tmp_path: Path) -> None:
     page = Page(render(folder))
     total = sum(line["event"] == "send" for line in lines)
     assert f"Of {total:,} messages, 4,000 are embedded here" in " ".join(page.text.split())
-    assert "where the contradiction is" in page.text
+    assert "at the anomaly" in page.text
     data = page.json("messages-data")
     assert data["count"] == 4000
     assert {len(data[name]) for name in ("sent", "took", "fate", "sender", "text", "number")} == {4000}
@@ -215,7 +215,7 @@ def test_the_format_s_example_is_read(tmp_path: Path) -> None:
     text = (manual_page("messages-format.md")).read_text("utf-8")
     lines = [json.loads(line) for line in text.split("```")[1].strip().splitlines()]
     made = picture_of(tmp_path, lines)
-    assert [(m.text, m.fate) for m in made.messages] == [
+    assert [(m.text, m.status) for m in made.messages] == [
         ("AppendEntries 3 entries from 12, commit 11", DELIVERED),
         ("RequestVote last 14 in term 4", LOST),
     ]

@@ -1,4 +1,4 @@
-"""Terminal tables and junit.xml: the verdict where there is no browser."""
+"""The terminal summary, its verbose tables, and junit.xml."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ AVAILABILITY = {
     "workloads": [
         {"name": "register", "operations": 1578, "share": 0.99999, "longest_gap_s": 7.264, "longest_gap_from_s": 3.731}
     ],
+    "failovers": [{"fault": "f1", "kind": "kill", "leader": "n2", "began_s": 2, "failover_ms": 439, "meanwhile": []}],
+    "recovery": [{"lifted_s": 7, "first_write_ms": 21}, {"lifted_s": 9, "first_write_ms": None}],
     "recovery_by_kind": [
         {"kind": "kill", "lifted": 2, "first_ok_ms": {"p50": 12.4, "max": 1050}, "first_write_ms": None}
     ],
@@ -82,7 +84,7 @@ def test_a_run_without_a_verdict_is_an_error(tmp_path: Path) -> None:
     assert ElementTree.parse(tmp_path / "junit.xml").find(".//error") is not None
 
 
-def test_ci_systems_know_a_test_again(tmp_path: Path) -> None:
+def test_junit_names_are_stable_between_runs(tmp_path: Path) -> None:
     """Neither the time nor the seed is in a name: they are properties."""
     names = []
     for name, options in (("20260101T000000-1", {}), ("20260202T000000-2", {}), ("nightly", {"name": "nightly"})):
@@ -110,13 +112,13 @@ def test_junit_is_xml(tmp_path: Path, folder: Any) -> None:
     "words",
     [
         "✗ INVALID, seed 7: results/runs/x",
-        "stale-read: process 7 read 41",
-        "and 2 more, in the report",
+        "Stale read: process 7 read 41",
         "5 x stale-read",
         "12,345  12,000       300         45",
         "no-target: nobody led",
         "register: stale  12 of 2,000  0.0 ms  7.2 ms  310.0 ms",
-        "(more than was",
+        "(stronger than",
+        "f1 kill  n2        2.000 s  439 ms",
         "read lease",
         "1.2 ms",
         "99.9 %  7.264 s, from 3.731 s",
@@ -125,23 +127,74 @@ def test_junit_is_xml(tmp_path: Path, folder: Any) -> None:
         "Report: out/report.html",
     ],
 )
-def test_the_summary_says(words: str) -> None:
-    assert words in summary(OBJECT, Path("out/report.html"), width=100)
+def test_verbose_summary_contains(words: str) -> None:
+    assert words in summary(OBJECT, Path("out/report.html"), width=100, verbose=True)
 
 
 @pytest.mark.parametrize("width", [60, 80, 200])
-def test_no_line_is_wider_than_the_terminal(width: int) -> None:
+@pytest.mark.parametrize("verbose", [False, True])
+def test_no_line_is_wider_than_the_terminal(width: int, verbose: bool) -> None:
     long = {**OBJECT, "checkers": [{**RESULT, "verdict": "unknown", "reason": "too few operations succeeded " * 9}]}
-    assert max(map(len, summary(long, width=width).splitlines())) <= width
+    assert max(map(len, summary(long, width=width, verbose=verbose).splitlines())) <= width
 
 
-def test_what_keeps_a_run_from_being_valid_is_read_first() -> None:
+def test_checkers_are_sorted_by_severity() -> None:
     words = ["valid", "unknown", "valid", "invalid"]
     results = [{"checker": f"{word}{number}", "verdict": word} for number, word in enumerate(words)]
-    table = summary({"verdict": "invalid", "checkers": results}, width=80)
-    told = [word for word in table.split() if word[-1].isdigit()]
-    assert told == ["invalid3", "unknown1", "valid0", "valid2"]
+    table = summary({"verdict": "invalid", "checkers": results}, width=80, verbose=True).partition("checked")[2]
+    order = [word for word in table.split() if word[-1].isdigit()]
+    assert order == ["invalid3", "unknown1", "valid0", "valid2"]
 
 
 def test_an_empty_verdict_has_a_summary() -> None:
-    assert summary({}, width=80) == "? NOT JUDGED"
+    assert summary({}, width=80) == "? NOT CHECKED"
+
+
+def test_the_default_summary_leads_with_the_result() -> None:
+    assert summary(OBJECT, Path("out/report.html"), width=80).splitlines() == [
+        "✗ INVALID, seed 7: results/runs/x",
+        "",
+        "Anomaly       Stale read: process 7 read 41",
+        "",
+        "Checkers      1 failed (5 anomalies), 2 passed",
+        "Operations    12,345: 12,000 ok, 300 failed, 45 unknown",
+        "Faults        2 kill; 1 had no effect",
+        "Reads         stale mode: monotonic reads (12 of 2,000 stale, by up to 310 ms)",
+        "Availability  99.9 % of operations served, longest gap 7.26 s",
+        "Failover      leader lost to first write: 439 ms",
+        "Recovery      fault ended to first write: 21 ms; no successful write after 1",
+        "              fault",
+        "",
+        "Report: out/report.html",
+        "Replay: raftstorm replay results/runs/x",
+    ]
+
+
+@pytest.mark.parametrize("failures", [0, 1, 2, 9])
+def test_the_default_summary_fits_80_by_24(failures: int) -> None:
+    long = "a long explanation " * 50
+    anomalies = [{"kind": f"kind-{i}", "text": f"{i} {long}", "operations": [i]} for i in range(failures)]
+    causes = [{"rule": f"r{i}", "text": long, "claims": [{"text": long}], "anomalies": [i]} for i in range(failures)]
+    run = f"/{'deep/' * 16}run"
+    verdict = OBJECT | {
+        "run": run,
+        "anomalies": anomalies,
+        "cause": None,
+        "other_causes": causes,
+        "checkers": OBJECT["checkers"] + [{**RESULT, "verdict": "unknown", "reason": long}] * 9,
+        "faults": [{"kind": f"kind{i}", "asked": 2, "effective": 2} for i in range(20)],
+        "remark": long,
+    }
+    lines = summary(verdict, Path(run, "report.html"), width=80).splitlines()
+    assert sum(-(-len(line) // 80) or 1 for line in lines) <= 24
+    assert lines[-1] == f"Replay: raftstorm replay {run}"
+
+
+def test_an_unknown_cause_follows_the_anomaly_and_its_circumstances() -> None:
+    claims = [{"text": "not known: this system writes no traces"}, {"text": ". n1 was partitioned"}]
+    index_behind = {"kind": "index-behind", "text": "index 4 < 5", "operations": [3, 9], "checker": "by-index"}
+    cause = {"rule": "", "text": "", "claims": claims, "anomalies": [1, 0]}
+    assert summary({"verdict": "invalid", "anomalies": [index_behind, STALE], "cause": cause}).splitlines()[2:] == [
+        "Anomaly       Stale read: process 7 read 41. n1 was partitioned",
+        "Cause         not known: this system writes no traces",
+    ]

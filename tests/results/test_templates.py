@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from jinja2 import Environment, FileSystemLoader
 
-from raftstorm.results.template_cache import Compiled
+from raftstorm.results.template_cache import TemplateCache
 
 
 def test_a_template_is_compiled_again_only_when_it_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,7 +21,7 @@ def test_a_template_is_compiled_again_only_when_it_has_changed(tmp_path: Path, m
 
     def told(text: str) -> str:
         (tmp_path / "page.txt.j2").write_text(text)
-        environment = Environment(loader=FileSystemLoader(tmp_path), bytecode_cache=Compiled())
+        environment = Environment(loader=FileSystemLoader(tmp_path), bytecode_cache=TemplateCache())
         return environment.get_template("page.txt.j2").render(run="r1")
 
     monkeypatch.setattr(Environment, "compile", counted)

@@ -38,7 +38,7 @@ from raftstorm.results.errors import StoreError
 from raftstorm.results.format_versions import written_by
 from raftstorm.results.junit import write_junit
 from raftstorm.results.report import render
-from raftstorm.results.report.formatting import interrupted_words
+from raftstorm.results.report.formatting import interrupted_text
 from raftstorm.results.report.untrusted_values import plain
 from raftstorm.results.sanitize import encodable
 from raftstorm.results.store import RunFolder
@@ -114,7 +114,7 @@ def _evidence(
 
 def incomplete_run_results(harness_error: str | None, interrupted: Interrupted | None) -> list[Result]:
     """A run is unknown if the harness itself failed, if it could not be healed, or if it was interrupted."""
-    reasons = filter(None, [harness_error, interrupted_words(msgspec.to_builtins(interrupted))])
+    reasons = filter(None, [harness_error, interrupted_text(msgspec.to_builtins(interrupted))])
     reason = "; ".join(reasons)
     return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason)] if reason else []
 

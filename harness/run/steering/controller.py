@@ -25,7 +25,7 @@ from raftstorm.harness.run.steering.client_stats import Effects
 from raftstorm.harness.run.steering.event_text import sentence
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.world import Future, World
-from raftstorm.results.report.faults import load_words
+from raftstorm.results.report.faults import load_text
 
 LOOK_S: Final = 0.05
 CLOSELY_S: Final = 5.0
@@ -208,7 +208,7 @@ class Steering:
             raise BadInput("load takes operations per second, 0 to pause, or max.")
         self._load = None if rest[0] == "max" else _rate(rest[0])
         self._put(Load(self._load))
-        return {"text": load_words(self._load)}
+        return {"text": load_text(self._load)}
 
     async def _note(self, rest: Sequence[str]) -> dict[str, Any]:
         text = " ".join(rest).strip()

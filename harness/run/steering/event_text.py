@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
-from raftstorm.results.report.faults import load_words
+from raftstorm.results.report.faults import load_text
 from raftstorm.results.sanitize import printable
 
 
@@ -16,7 +16,7 @@ def sentence(event: Event) -> str:
     if event.f == NOTE:
         return f"note: {printable(str(value.get('text', '')))}"
     if event.f == LOAD:
-        return load_words(value.get("per_second"))
+        return load_text(value.get("per_second"))
     what = _describe_start(event, value) if value.get("action") == "begin" else _describe_end(event, value)
     if event.type is EventType.OK:
         return what

@@ -1,0 +1,65 @@
+"""Describes a failure for the top of a summary or report: the anomaly first, then its cause."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from raftstorm.results.cause.claims import Cause, Claim
+from raftstorm.results.cause.direct_violations import SIMULATION
+from raftstorm.results.cause.verdict_json import stored
+from raftstorm.results.failure import failure_groups
+from raftstorm.results.report.untrusted_values import mappings, plain
+
+
+@dataclass(frozen=True)
+class Headline:
+    title: str
+    """The kind of anomaly and its key, such as "Stale read on r0"."""
+    text: str
+    circumstances: Sequence[Claim] = ()
+    """Continues `text` with the faults that were active, if the root cause is unknown."""
+    cause: Sequence[Claim] = ()
+    """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
+
+    @property
+    def sentence(self) -> str:
+        return f"{self.title}: {self.text}{_join(self.circumstances)}"
+
+    @property
+    def cause_text(self) -> str:
+        return _join(self.cause)
+
+
+def headlines(verdict: Mapping[str, Any]) -> list[Headline]:
+    """Returns one headline for each distinct failure of a run, however many checkers detected it."""
+    anomalies, causes = mappings(verdict.get("anomalies")), stored(verdict) or ()
+    positions = {plain(anomaly.get("text") or "", 1200): i for i, anomaly in reversed([*enumerate(anomalies)])}
+    return [headline(anomalies, positions[group.text], causes) for group in failure_groups({}, verdict)]
+
+
+def headline(anomalies: Sequence[Mapping[str, Any]], position: int, causes: Sequence[Cause]) -> Headline:
+    """Describes the anomaly at `position` in a verdict's list of anomalies."""
+    anomaly = anomalies[position]
+    key = "" if anomaly.get("key") is None else f" on {plain(anomaly['key'], 40)}"
+    title, text = anomaly_title(anomaly) + key, plain(anomaly.get("text") or "", 1200)
+    cause = next((cause for cause in causes if position in cause.anomalies), None)
+    if cause is None or cause.text == anomaly.get("text"):
+        return Headline(title, text)
+    if cause.rule:
+        return Headline(title, text, cause=cause.claims)
+    # An unknown cause gives its reason first, and then the circumstances of its clearest anomaly.
+    return Headline(title, text, cause.claims[1:] if position == cause.anomalies[0] else (), cause.claims[:1])
+
+
+def anomaly_title(anomaly: Mapping[str, Any]) -> str:
+    """Returns a name such as "Stale read". Established names such as "G-single" keep their spelling."""
+    kind = plain(anomaly.get("kind") or "anomaly", 60)
+    if anomaly.get("checker") == SIMULATION and kind in ("safety", "liveness"):
+        return f"{kind.capitalize()} violation"
+    return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()
+
+
+def _join(claims: Sequence[Claim]) -> str:
+    return plain("".join(claim.text for claim in claims), 1200)
