@@ -68,7 +68,7 @@ def _findings(verdict: Mapping[str, Any]) -> Iterator[Field]:
     failures = headlines(verdict)
     for failure in failures[:MAX_FAILURES]:
         yield "Anomaly", failure.sentence
-        if failure.cause:
+        if failure.cause and not verdict.get("source"):  # a history file alone never reveals a cause
             yield "Cause", failure.cause_text
     if len(failures) > MAX_FAILURES:
         yield "", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}"

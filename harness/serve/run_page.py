@@ -17,7 +17,7 @@ from raftstorm.harness.serve.rendering import HERE, rendered
 from raftstorm.harness.serve.run_store import Shelf, content
 from raftstorm.results.comments import add_comment, read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.index.entry import load_run
+from raftstorm.results.index.entry import read
 from raftstorm.results.store import RunFolder
 
 REPORT_POLICY: Final = (
@@ -61,7 +61,7 @@ def _page(request: Request, run: RunFolder, template: str) -> Response:
     return rendered(
         request,
         template,
-        run=load_run(run).entry,
+        run=read(run).entry,
         pinned_comments=pinned_comments,
         location="/".join([*parents, run.name]),
     )
@@ -78,10 +78,10 @@ def report(request: Request) -> Response:
 
 def _render_report(run: RunFolder) -> bytes:
     from raftstorm.results.report.page import page  # slow to import, and rarely needed
-    from raftstorm.results.report.run_data import load_run as material
+    from raftstorm.results.report.run_data import load_run
 
     try:
-        return page(material(run.path)).encode("utf-8", "replace")
+        return page(load_run(run.path)).encode("utf-8", "replace")
     except OSError as error:  # the run is being copied or removed
         raise StoreError(f"The run {run.name} cannot be read: {error.strerror}.") from error
 

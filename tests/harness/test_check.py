@@ -149,8 +149,8 @@ def test_explained(capsys: pytest.CaptureFixture[str]) -> None:
 def test_a_report(capsys: pytest.CaptureFixture[str]) -> None:
     checked(capsys, EDN, "--model", "register", "--out", "report.html")
     page = Path("report.html").read_text()
-    assert "judged as register" in page
-    assert 'id="contradiction-1"' in page
+    assert "checked as register" in page
+    assert 'id="anomaly-1"' in page
     assert 'id="leaders"' not in page
 
 

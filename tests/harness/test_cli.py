@@ -124,7 +124,7 @@ def test_a_series_that_is_cut_short(
     assert seeds == [7, 8, 9][: len(comes)]
     assert (len(said["runs"]), said["runs_asked"]) == (made, 3)
     assert said["verdict"] == {0: "valid", 1: "invalid"}.get(code, "unknown")
-    assert (f"cut short: {made} of 3 runs were made" in err) == (made < 3)
+    assert (f"stopped early: {made} of 3 runs finished" in err) == (made < 3)
     assert err.count("valid, interrupted after 1 s of 30 s ") == (comes[-1] == INTERRUPTED)
     assert [run["interrupted"] is None for run in said["runs"]] == [come != INTERRUPTED for come in comes[:made]]
 

@@ -42,7 +42,7 @@ def test_run_on_a_full_disk(
     said = json.loads(out.splitlines()[-1])
     assert said["verdict"] == ["valid", "invalid"][code]
     assert "No space left on device" in said["not_kept"]
-    assert "This verdict is not kept: " in err.splitlines()[-1]
+    assert "This result was not stored: " in err
     assert not [*Path("results").rglob("*.part")]
 
 
@@ -51,7 +51,7 @@ def test_check_on_a_full_disk(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Ca
     before = RunFolder(Path("results/runs/one")).verdict()
     fill(monkeypatch, "verdict.json")
     assert command("check", "one") == 0
-    assert "This verdict is not kept: " in capsys.readouterr().out.splitlines()[-1]
+    assert "This result was not stored: " in capsys.readouterr().out
     assert RunFolder(Path("results/runs/one")).verdict() == before
 
 

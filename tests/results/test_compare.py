@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.results.compare import ComparedRun, Section, compare, load_compared_run
 from raftstorm.results.compare.fault_alignment import align_faults
-from raftstorm.results.compare.rows import Tone, figure
+from raftstorm.results.compare.rows import Tone, metric_row
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.store import RunFolder
 from tests.command import command
@@ -31,7 +31,7 @@ from tests.results.folders import make, write_hostile
     ],
 )
 def test_figures(values: tuple[float | None, float | None], more_is_better: bool, told: tuple[str, ...]) -> None:
-    row = figure("p50", values, "ms", more_is_better=more_is_better)
+    row = metric_row("p50", values, "ms", more_is_better=more_is_better)
     assert (row.one, row.other, row.change, row.tone) == told
 
 

@@ -63,7 +63,7 @@ def test_what_is_left_out_is_counted() -> None:
     many = history(*((n, 2 * n, 2 * n + 1) for n in range(40)))
     text = explain({"anomalies": told(*range(0, 80, 2))["anomalies"] * 5}, many)
     assert "and 10 more operations" in text
-    assert "and 2 more contradictions" in text
+    assert "and 2 more anomalies" in text
 
 
 def test_operations_that_the_history_does_not_hold() -> None:

@@ -88,7 +88,7 @@ def test_it_is_one_file_beside_the_history(stale: Path, page: Page) -> None:
     assert outside == []
 
 
-@pytest.mark.parametrize("section", [*SECTIONS, "reads", "contradictions", "contradiction-1"])
+@pytest.mark.parametrize("section", [*SECTIONS, "reads", "anomalies", "anomaly-1"])
 def test_every_section_is_there(page: Page, section: str) -> None:
     assert section in page.ids
 
@@ -97,17 +97,17 @@ def test_every_section_is_there(page: Page, section: str) -> None:
     "words",
     [
         "Invalid",
-        "1 of 8 promises was broken: linearizability.",
+        "1 of 8 checkers failed: linearizability.",
         "process 902 read 100041 from r0",
         "raftstorm replay ",
         "f1 partition isolate-leader",
         "n1 (term 3), n3 (term 4)",
-        "Why n1 still answered as the leader of term 3 while n3 led term 4",
+        "Cause: n1 still answered as the leader of term 3 while n3 led term 4",
         "packets_dropped",
         "n1: 1042, n2: 377",
         "no-target: nobody led",
         "heartbeat 399",
-        "Reached: monotonic reads (as promised).",
+        "Reached: monotonic reads (as guaranteed).",
         "Over 2,000 reads, of which 12 were stale",
         "Not linearizable, sequential",
         "process 7 read 41 from r0 on n3",
@@ -174,8 +174,8 @@ def test_a_fault_is_in_force_for_certain_from_its_proof_until_it_is_being_lifted
 
 def test_a_valid_run_says_so(tmp_path: Path) -> None:
     page = Page(render(make(tmp_path / "good", operations=200, seconds=20)))
-    assert "All 8 promises held, over 200 operations and 7 faults." in page.text
-    assert "contradictions" not in page.ids
+    assert "8 checkers passed, over 200 operations and 7 faults." in page.text
+    assert "anomalies" not in page.ids
 
 
 GONE = {
@@ -212,7 +212,7 @@ def test_a_simulated_run_says_so_and_what_it_drew(tmp_path: Path, odd: Any) -> N
 
 def test_an_empty_folder_has_a_report(tmp_path: Path) -> None:
     page = Page(render(tmp_path))
-    assert "Not judged" in page.text
+    assert "Not checked" in page.text
     assert page.json("history-data")["count"] == 0
 
 
@@ -274,7 +274,7 @@ def test_only_the_page_s_own_scripts_may_run(page: Page) -> None:
 def test_availability_is_told_by_workload_node_and_fault(page: Page) -> None:
     assert "all operations" in page.text
     assert "After the end of a fault" in page.text
-    assert "After its end: first answer" in page.text
+    assert "Recovery time: first response" in page.text
 
 
 @pytest.mark.parametrize("odd", [7, "x", [], {"a": "b"}, [3, {"fault": "f1", "lifted_s": 1, "meanwhile": 3}], None])

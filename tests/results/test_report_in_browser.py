@@ -72,7 +72,7 @@ def test_it_opens_without_trouble(
 
 def test_a_link_leads_to_a_moment_and_an_operation(report: str, page: Page) -> None:
     page.goto(report)
-    index = page.evaluate("Explorer.history.index[Explorer.history.contradicting[2]]")
+    index = page.evaluate("Explorer.history.index[Explorer.history.anomalous[2]]")
     page.goto("about:blank")
     page.goto(f"{report}#t=6.20-6.40&op={index}&q=key:r0")
     assert shown_s(page) == pytest.approx([6.2, 6.4])
@@ -104,7 +104,7 @@ def test_a_stale_read_is_found_by_typing(report: str, page: Page) -> None:
     page.get_by_text("1 found").wait_for()
     page.keyboard.press("Enter")
     assert [one["operation"] for one in chosen(page)] == ["read → 100041"]
-    assert chosen(page)[0]["contradiction"] == "1: stale-read"
+    assert chosen(page)[0]["anomaly"] == "1: stale-read"
 
 
 def test_keys_move_the_timeline(report: str, page: Page) -> None:

@@ -119,5 +119,5 @@ def test_a_killed_run_shows_a_partial_report(tmp_path: Path) -> None:
         os.utime(run / file, (time.time() - 3600,) * 2)
     with served(tmp_path) as server:
         assert '<iframe id="report"' in server.get("/runs/killed/").text
-        assert "Not judged" in server.get("/runs/killed/report.html").text
+        assert "Not checked" in server.get("/runs/killed/report.html").text
         assert '"gone"' in server.get("/runs/killed/events").text

@@ -49,7 +49,7 @@ def test_causes_round_trip_through_verdict_json(evidence: Evidence) -> None:
     assert [*kept][:3] == ["verdict", "cause", "other_causes"]
     assert kept["cause"]["text"] == WHY
     assert stored(kept) == find_causes(kept, evidence)
-    assert f"Why: {WHY}" in summary(kept, width=200)
+    assert f"Cause         {WHY}" in summary(kept, width=200)
 
 
 def test_only_invalid_runs_have_causes(evidence: Evidence) -> None:
