@@ -125,6 +125,8 @@ def _note_absent(data: RunData, missing: list[str]) -> None:
     """Traces and logs are optional, so their absence is worth a note only if the run did not finish."""
     if data.run.get("trouble"):
         missing.append(f"Harness error: {plain(data.run['trouble'], 600)}")
+    if not data.statuses:
+        missing.append("There is no status.jsonl, so the monitor's polls of the nodes are missing.")
     if data.verdict is not None:
         return
     if not any("verdict.json" in note for note in missing):
@@ -132,8 +134,6 @@ def _note_absent(data: RunData, missing: list[str]) -> None:
             "There is no verdict.json: the run ended before its history was checked. "
             f"`raftstorm check {data.name}` checks what was recorded."
         )
-    if not data.statuses:
-        missing.append("There is no status.jsonl, so the nodes' roles are unknown.")
     if not any(log.node != "harness" for log in data.logs):
         missing.append("There are no logs or traces from the nodes: they are collected only when a run finishes.")
 

@@ -96,7 +96,7 @@ def test_what_cannot_be_drawn_is_left_to_words(odd: dict[str, Any]) -> None:
 def test_the_report_draws_and_tells_the_circle(tmp_path: Path) -> None:
     html = render(folder(tmp_path / "run", around(3))).read_text("utf-8")
     assert html.count('<g class="box"') == 3
-    assert '<svg class="drawing circle"' in html
+    assert '<svg class="drawing cycle"' in html
     assert "</span> G1c<" in html
     assert "T1 appended 1 to k0, which T2 read as [1]" in html
 
@@ -107,6 +107,6 @@ def test_values_cannot_break_out_of_the_picture(tmp_path: Path) -> None:
         Txn(1, 1, 8, [["append", "y", 1], ["r", HOSTILE, [HOSTILE]]]),
     ]
     html = render(folder(tmp_path / "run", txns)).read_text("utf-8")
-    assert '<svg class="drawing circle"' in html
+    assert '<svg class="drawing cycle"' in html
     assert "<img src=x" not in html
     assert "<script>alert" not in html

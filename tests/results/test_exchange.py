@@ -80,7 +80,7 @@ def test_messages_that_the_rule_is_about(rule: str, texts: list[str], tmp_path: 
     assert [arrow.text for arrow in picture.arrows if arrow.text] == texts
     assert all(before.x < after.x for before, after in pairwise(picture.arrows))
     assert [arrow.lost for arrow in picture.arrows] == ["Accepted" in text for text in texts]
-    assert [bar.text for bar in picture.leaders] == ["leads term 1", "down"]
+    assert [bar.text for bar in picture.leaders] == ["leader, term 1", "down"]
     assert len(picture.found) == 1
 
 

@@ -48,10 +48,10 @@ def test_lines_and_events() -> None:
     assert text.split("\n") == [
         "1. lost-write of k: something went wrong",
         "",
-        "   line    event    process    operation    called    answered    order in time",
-        "   ------  -------  ---------  -----------  --------  ----------  -------------",
-        "   4       0        0          write 0      0.000 s   0.001 s     ├───┤",
-        "   9       2        1          write 1      0.002 s   0.003 s             ├───┤",
+        "   line    event    process    operation    invoked    completed    order in time",
+        "   ------  -------  ---------  -----------  ---------  -----------  -------------",
+        "   4       0        0          write 0      0.000 s    0.001 s      ├───┤",
+        "   9       2        1          write 1      0.002 s    0.003 s              ├───┤",
     ]
 
 

@@ -110,7 +110,7 @@ def many(count: int) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize(
-    ("focus_s", "first", "stretch"),
+    ("focus_s", "first", "interval"),
     [
         (None, (97.99, 99.99), (60.0, 99.99)),
         # The middle: as much on either side.

@@ -108,7 +108,7 @@ def test_every_section_is_there(page: Page, section: str) -> None:
         "no-target: nobody led",
         "heartbeat 399",
         "Reached: monotonic reads (as guaranteed).",
-        "Over 2,000 reads, of which 12 were stale",
+        "12 of 2,000 reads returned a stale value",
         "Not linearizable, sequential",
         "process 7 read 41 from r0 on n3",
         "≤1 s",
@@ -199,15 +199,22 @@ def test_a_missing_file_is_named_and_the_rest_is_shown(tmp_path: Path, name: str
 def test_a_simulated_run_says_so_and_what_it_drew(tmp_path: Path, odd: Any) -> None:
     folder = make(tmp_path / "run", operations=50, seconds=10)
     run = json.loads((folder / "run.json").read_text())
-    assert "in virtual time" not in Page(render(folder)).text
+    assert "· simulated" not in Page(render(folder)).text
     drawn = {"sync_s": 0.001, "election_timeout_s": 0.15}
     write_json(folder / "run.json", run | {"engine": "simulation", "simulation": {"drawn": drawn, "digest": "abc"}})
     text = Page(render(folder)).text
-    for words in ("in virtual time", "Drawn from the seed", "election_timeout_s", "0.15", "digest of the run", "abc"):
+    for words in (
+        "· simulated",
+        "Parameters chosen by the seed",
+        "election_timeout_s",
+        "0.15",
+        "digest of the run",
+        "abc",
+    ):
         assert words in text
     assert "Peer address" not in text  # they have none
     write_json(folder / "run.json", run | {"engine": "simulation", "simulation": odd})
-    assert "in virtual time" in Page(render(folder)).text
+    assert "· simulated" in Page(render(folder)).text
 
 
 def test_an_empty_folder_has_a_report(tmp_path: Path) -> None:
@@ -220,8 +227,8 @@ def test_an_empty_folder_has_a_report(tmp_path: Path) -> None:
     ("damage", "note"),
     [
         (lambda data: data[:-20], "incomplete"),
-        (lambda data: data.replace(b'"index":40,', b'"index":41,'), "up to its bad line: line 41"),
-        (lambda data: b"\x00\xff\n" + data, "up to its bad line: line 1"),
+        (lambda data: data.replace(b'"index":40,', b'"index":41,'), "up to its first malformed line: line 41"),
+        (lambda data: b"\x00\xff\n" + data, "up to its first malformed line: line 1"),
     ],
 )
 def test_a_damaged_history_is_shown_up_to_the_damage(tmp_path: Path, damage: Any, note: str) -> None:
@@ -239,7 +246,7 @@ def test_an_unpaired_event_ends_what_is_shown(tmp_path: Path) -> None:
     with pytest.raises(HistoryError):
         _ = decode((tmp_path / "history.jsonl").read_bytes()).operations
     page = Page(render(tmp_path))
-    assert "fits no operation: line 2" in page.text
+    assert "matches no operation: line 2" in page.text
     assert page.json("history-data")["count"] == 1
 
 
@@ -273,7 +280,7 @@ def test_only_the_page_s_own_scripts_may_run(page: Page) -> None:
 
 def test_availability_is_told_by_workload_node_and_fault(page: Page) -> None:
     assert "all operations" in page.text
-    assert "After the end of a fault" in page.text
+    assert "Recovery time: median" in page.text
     assert "Recovery time: first response" in page.text
 
 
@@ -295,7 +302,7 @@ def test_a_huge_log_keeps_its_end(tmp_path: Path) -> None:
     page = Page(render(tmp_path))
     assert "line 59999" in page.text
     assert "line 17\n" not in page.text
-    assert "Only the end is here: the first" in page.text
+    assert "are omitted. The run directory has the complete log." in page.text
 
 
 def test_two_leaders_are_drawn_from_the_traces(tmp_path: Path) -> None:
@@ -303,4 +310,16 @@ def test_two_leaders_are_drawn_from_the_traces(tmp_path: Path) -> None:
     verdict = json.loads((folder / "verdict.json").read_bytes())
     two = {"kind": "two-leaders", "text": "n1 and n3 both led", "operations": [], "details": {"term": 4}}
     write_json(folder / "verdict.json", {**verdict, "verdict": "invalid", "anomalies": [two]})
-    assert "leads term 4" in Page(render(folder)).text
+    assert "leader, term 4" in Page(render(folder)).text
+
+
+def test_a_system_without_traces_leads_with_the_anomaly(tmp_path: Path) -> None:
+    folder = make(tmp_path / "run", stale=True)
+    for trace in folder.glob("nodes/*/trace.jsonl"):
+        trace.unlink()
+    verdict = json.loads((folder / "verdict.json").read_text())
+    verdict.pop("cause", None)
+    (folder / "verdict.json").write_text(json.dumps(verdict))
+    text = Page(render(folder)).text.partition("Skip to the verdict")[2]
+    assert 0 < text.index("Stale read on r0:") < text.index("Cause: not known")
+    assert "This report is incomplete" not in text

@@ -117,7 +117,7 @@ def test_cut_lines_of_traces_are_left_out(tmp_path: Path) -> None:
 def test_run_json_of_something_else(tmp_path: Path) -> None:
     folder = create(tmp_path, "odd")
     (folder.path / "run.json").write_text("[]")
-    with pytest.raises(StoreError, match="not what raftstorm wrote"):
+    with pytest.raises(StoreError, match="is malformed"):
         folder.run()
 
 

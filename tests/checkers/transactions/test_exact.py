@@ -200,4 +200,4 @@ def test_unfinished_search_is_not_proven(
     assert (verdict["verdict"], verdict["caveat"]) == ("valid", "no anomaly found, not proven")
     assert verdict["checkers"][0]["details"]["proven"] is False
     assert "no anomaly found, not proven" in output.err.splitlines()[0]
-    assert "No anomaly found, not proven" in report.read_text()
+    assert "Valid (no anomaly found, not proven)" in report.read_text()
