@@ -32,7 +32,7 @@ from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.layout import CLIENT_PORT
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.node_image.raftctl import NoAnswer, Unreachable, ask
+from raftstorm.node_image.raftctl import NoResponse, Unreachable, send_request
 
 _BARE_SOURCE = Path(bare_server.__file__).read_bytes()
 ELECTION_DEADLINE_S = 15.0
@@ -90,8 +90,8 @@ def wait_for_leader(addresses: Sequence[Address]) -> None:
 
 def _knows_leader(host: str, port: int) -> bool:
     try:
-        return ask(host, port, {"op": "status"}, 1.0).get("leader") is not None
-    except (Unreachable, NoAnswer):
+        return send_request(host, port, {"op": "status"}, 1.0).get("leader") is not None
+    except (Unreachable, NoResponse):
         return False
 
 

@@ -109,7 +109,7 @@ class _Finder:
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         if _within(name, DEPLOYED_NAME):
-            return same_module(name)
+            return same_module(name, f"raftstorm.{name}")  # no aliases: a copy of an older release has its own layout
         if name == NODE:
             return self._package()
         if _within(name, NODE) and path:

@@ -1,8 +1,7 @@
-"""The catalogue of deliberate bugs: mistakes that people really make, each behind one named switch, to measure whether
-the harness finds them. None is on by default; a node is started with at most one (`--bug NAME`). docs/internals/bugs.md
-tells each in words, `node_image.variants` how a node gets one.
+"""The catalogue of deliberate bugs: realistic implementation errors that measure what the harness can detect.
 
-The harness runs this file by itself, so it imports nothing of the node.
+A node starts with at most one (`--bug NAME`) and none by default. docs/internals/bugs.md explains each bug, and
+`node_image.variants` how it is injected. The harness runs this file on its own, so it must not import the node.
 """
 
 from __future__ import annotations
@@ -15,17 +14,17 @@ from typing import Final
 GROUPS: Final = ("votes", "log", "commit", "reads", "state machine", "membership", "liveness")
 
 CHECKS: Final = {
-    "safety": "Raft's five properties (paper, figure 3), and that a node keeps what it has said, at every step of a "
-    "simulation; elsewhere what traces show of them",
-    "linearizability": "of each key or object, by values and by log indexes",
-    "log indexes": "reads judged by the log index that they report",
-    "exactly once": "a request that was sent again has taken effect once",
-    "transactions": "anomalies of transactions, and the bank's total",
-    "fenced locks": "tokens grow, and an old one releases nothing",
-    "crash": "the node ends by itself, or does not start from what it has stored",
-    "liveness": "with the faults over, or with a majority connected, the cluster and all its nodes make progress",
+    "safety": "Raft's five safety properties (paper, figure 3) and the durability of votes and acknowledgements, "
+    "checked at every simulation step, or from the traces of real nodes",
+    "linearizability": "linearizability of each key or object, by values and by log indexes",
+    "log indexes": "reads checked against the log index that they report",
+    "exactly once": "a retried request takes effect once",
+    "transactions": "transaction anomalies and the bank's total balance",
+    "fenced locks": "fencing tokens increase, and a stale token releases nothing",
+    "crash": "the node crashes or cannot restart from its stored data",
+    "liveness": "the cluster and all its nodes make progress after healing, or while a majority is connected",
 }
-"""What can find a bug, by the name that `Bug.checks` uses."""
+"""The kinds of check that can detect a bug, by the names used in `Bug.checks`."""
 
 
 @dataclass(frozen=True)
@@ -33,17 +32,16 @@ class Bug:
     name: str
     description: str
     breaks: str
-    """The rule that is broken, with its section."""
+    """The violated rule and its source."""
     group: str
     checks: tuple[str, ...]
-    """The kinds of check that ought to find it, names of CHECKS."""
+    """The keys of CHECKS that should detect the bug."""
     found_by: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
-    """Options of `raftstorm run` that are enough, all others as they are by default; none: it shows with everything
-    that happens by default. It says where to look, not what a hunt has to be told."""
+    """Options of `raftstorm run` that expose the bug. They are a hint for users; a hunt does not use them."""
     simulator_only: str | None = None
-    """Why containers cannot show it; None if they can."""
+    """The reason why real nodes cannot expose the bug, if any."""
     report: str | None = None
-    """Where such a mistake was reported publicly: repository, and issue or pull request."""
+    """A public issue or pull request about a real bug of this kind."""
 
 
 def _options(**options: str) -> Mapping[str, str]:
@@ -54,7 +52,7 @@ def _options(**options: str) -> Mapping[str, str]:
 
 FORGET_VOTE: Final = Bug(
     "forget-vote",
-    "a node that restarts knows its term, but not whom it has voted for in it",
+    "a restarted node remembers its term but not its vote",
     "Raft paper, figure 2: votedFor is persistent state on all servers",
     "votes",
     ("safety",),
@@ -62,7 +60,7 @@ FORGET_VOTE: Final = Bug(
 )
 FORGET_TERM: Final = Bug(
     "forget-term",
-    "a node that restarts takes the term of its last entry for the current one",
+    "a restarted node uses the term of its last log entry as its current term",
     "Raft paper, figure 2: currentTerm is persistent state on all servers, and increases monotonically",
     "votes",
     ("safety",),
@@ -70,7 +68,7 @@ FORGET_TERM: Final = Bug(
 )
 VOTE_WITHOUT_LOG_CHECK: Final = Bug(
     "vote-without-log-check",
-    "a node votes for any candidate, also for one whose log is behind its own",
+    "a node votes for any candidate, even one whose log is behind its own",
     "Raft paper, 5.4.1: the voter denies its vote if its own log is more up-to-date",
     "votes",
     ("safety", "linearizability"),
@@ -78,7 +76,7 @@ VOTE_WITHOUT_LOG_CHECK: Final = Bug(
 )
 VOTE_TWICE: Final = Bug(
     "vote-twice",
-    "a node votes for every candidate of a term that asks, whomever it has voted for",
+    "a node grants its vote even if it has already voted in that term",
     "Raft paper, 5.2: each server votes for at most one candidate in a given term",
     "votes",
     ("safety", "linearizability"),
@@ -86,7 +84,7 @@ VOTE_TWICE: Final = Bug(
 )
 COUNT_OLD_VOTES: Final = Bug(
     "count-old-votes",
-    "a candidate counts votes that it was given in an earlier term",
+    "a candidate counts votes that were granted in an earlier term",
     "Raft paper, 5.1 and 5.2: a candidate wins with votes of a majority for the same term",
     "votes",
     ("safety",),
@@ -102,7 +100,7 @@ SHORT_MAJORITY: Final = Bug(
 )
 FREE_VOTE_ON_STEP_DOWN: Final = Bug(
     "free-vote-on-step-down",
-    "a candidate or leader that steps down within its term gives up its vote, and may vote again",
+    "a candidate or leader that steps down within its term clears its vote and may vote again",
     "Raft paper, 5.2: each server votes for at most one candidate in a given term",
     "votes",
     ("safety",),
@@ -110,11 +108,11 @@ FREE_VOTE_ON_STEP_DOWN: Final = Bug(
     report="hazelcast/hazelcast pull request 16643; microsoft/CCF pull request 8094",
 )
 
-# The log
+# Log
 
 NO_PREVIOUS_CHECK: Final = Bug(
     "no-previous-check",
-    "a follower appends behind any entry that it has at the previous index, whatever that entry's term",
+    "a follower accepts an append without comparing the term of the previous entry",
     "Raft paper, figure 2, AppendEntries, receiver, step 2: the term at prevLogIndex must match prevLogTerm",
     "log",
     ("safety", "linearizability"),
@@ -122,15 +120,15 @@ NO_PREVIOUS_CHECK: Final = Bug(
 )
 CUT_AT_EVERY_APPEND: Final = Bug(
     "cut-at-every-append",
-    "a follower cuts its log behind the entries of every append, also where all of them match",
-    "Raft paper, figure 2, AppendEntries, receiver, step 3: only a conflicting entry and what follows it go",
+    "a follower truncates its log after the entries of every append, even if they all match",
+    "Raft paper, figure 2, AppendEntries, receiver, step 3: delete only a conflicting entry and all that follow it",
     "log",
     ("safety", "liveness"),
-    simulator_only="it takes appends that arrive late or twice, and a connection between containers keeps its order",
+    simulator_only="it needs reordered or duplicated appends, which TCP connections do not produce",
 )
 MATCH_FROM_LAST_INDEX: Final = Bug(
     "match-from-last-index",
-    "a follower answers a heartbeat with its last index, and the leader takes that for what the two have in common",
+    "a follower responds to a heartbeat with its last index, which the leader uses as the match index",
     "Raft paper, figure 2: matchIndex is the highest entry known to be replicated on the server",
     "log",
     ("safety", "linearizability"),
@@ -138,7 +136,7 @@ MATCH_FROM_LAST_INDEX: Final = Bug(
 )
 COUNT_FOLLOWER_BEFORE_SYNC: Final = Bug(
     "count-follower-before-sync",
-    "a follower accepts an append at once, while its disk is still at work on it",
+    "a follower acknowledges an append before syncing it to disk",
     "Raft paper, figure 2: persistent state is updated on stable storage before responding to RPCs",
     "log",
     ("safety", "linearizability"),
@@ -146,7 +144,7 @@ COUNT_FOLLOWER_BEFORE_SYNC: Final = Bug(
 )
 COUNT_OWN_BEFORE_SYNC: Final = Bug(
     "count-own-before-sync",
-    "a leader counts itself for entries that its own disk does not have yet",
+    "a leader counts its own entries toward the quorum before syncing them",
     "Ongaro's dissertation, 10.2.1: the leader may count its own entry only once it is durable",
     "log",
     ("safety", "linearizability"),
@@ -154,7 +152,7 @@ COUNT_OWN_BEFORE_SYNC: Final = Bug(
 )
 NEVER_SYNC: Final = Bug(
     "never-sync",
-    "a node writes its log and never syncs it: what it wrote since it was started is lost with it",
+    "a node never syncs its log, so a crash loses everything written since it started",
     "Raft paper, figure 2: persistent state is updated on stable storage before responding to RPCs",
     "log",
     ("safety", "linearizability"),
@@ -162,7 +160,7 @@ NEVER_SYNC: Final = Bug(
 )
 ACK_BEFORE_SYNC: Final = Bug(
     "ack-before-sync",
-    "a node acknowledges entries and votes before its disk has them, and syncs later",
+    "a node acknowledges entries and grants votes immediately, and syncs them later",
     "Raft paper, figure 2: persistent state is updated on stable storage before responding to RPCs",
     "log",
     ("safety", "linearizability"),
@@ -170,7 +168,7 @@ ACK_BEFORE_SYNC: Final = Bug(
 )
 ACCEPT_TORN_RECORD: Final = Bug(
     "accept-torn-record",
-    "a node that restarts takes the torn last record of its log for a whole one, with zeros for what is missing",
+    "a restarted node accepts a torn last log record and fills the missing bytes with zeros",
     "Raft paper, figure 3, log matching: entries with the same index and term hold the same command",
     "log",
     ("safety", "crash"),
@@ -178,16 +176,16 @@ ACCEPT_TORN_RECORD: Final = Bug(
 )
 KEEP_LOG_AFTER_SNAPSHOT: Final = Bug(
     "keep-log-after-snapshot",
-    "a follower keeps its own log, and no snapshot, where that has any entry at the snapshot's last index",
-    "Raft paper, figure 13, steps 6 and 7: the log stays only if the entry there has the snapshot's term too",
+    "a follower keeps its log instead of installing a snapshot if it has any entry at the snapshot's index",
+    "Raft paper, figure 13, steps 6 and 7: keep the log only if that entry also has the snapshot's term",
     "log",
     ("safety", "linearizability"),
     _options(nemesis="partition"),
 )
 REVIVE_CUT_ENTRIES: Final = Bug(
     "revive-cut-entries",
-    "a restarted node has entries again that were cut, if what took their place is in its snapshot",
-    "Raft paper, 5.3: a conflicting entry goes, and all that follow it; figure 2: the log is persistent state",
+    "a restart brings back truncated entries if a snapshot covers the entries that replaced them",
+    "Raft paper, 5.3: a conflicting entry and all that follow it are deleted; figure 2: the log is persistent state",
     "log",
     ("safety",),
     _options(nemesis="partition,kill"),
@@ -195,7 +193,7 @@ REVIVE_CUT_ENTRIES: Final = Bug(
 )
 LOSE_WHAT_REPLACES_A_WRITE: Final = Bug(
     "lose-what-replaces-a-write",
-    "entries that replace others while those are being written are taken for stored, and never are",
+    "entries that overwrite others during a pending write are treated as stored but never written",
     "Raft paper, figure 2: persistent state is updated on stable storage before responding to RPCs",
     "log",
     ("safety",),
@@ -204,8 +202,8 @@ LOSE_WHAT_REPLACES_A_WRITE: Final = Bug(
 )
 CUT_AT_SNAPSHOT: Final = Bug(
     "cut-at-snapshot",
-    "a follower that gets a snapshot drops the entries behind it, though its log holds the snapshot's last one",
-    "Raft paper, figure 13, step 6: log entries that follow the snapshot's last one are retained",
+    "a follower drops the entries after a received snapshot even though its log matches the snapshot",
+    "Raft paper, figure 13, step 6: log entries after the snapshot's last included entry are retained",
     "log",
     ("safety",),
     _options(nemesis="packets,partition"),
@@ -224,7 +222,7 @@ COMMIT_OLD_TERMS: Final = Bug(
 )
 ANSWER_ON_APPEND: Final = Bug(
     "answer-on-append",
-    "a leader answers a write when it has appended it, before it is committed",
+    "a leader acknowledges a write as soon as it is appended, before it is committed",
     "Raft paper, 5.3: the leader returns a result to the client when the entry has been safely replicated",
     "commit",
     ("linearizability", "log indexes"),
@@ -232,16 +230,16 @@ ANSWER_ON_APPEND: Final = Bug(
 )
 ANSWER_OVERWRITTEN: Final = Bug(
     "answer-overwritten",
-    "a node answers a proposal when any command is applied at its index, also another leader's",
-    "Raft paper, 5.4 and section 8: an entry is a client's own only if its term is the one it was proposed in",
+    "a node responds to a proposal when any command is applied at its index, even another leader's",
+    "Raft paper, 5.4 and section 8: a proposal is committed only if the entry at its index has its term",
     "commit",
     ("linearizability", "log indexes"),
     _options(nemesis="partition"),
 )
 COMMIT_PAST_MATCH: Final = Bug(
     "commit-past-match",
-    "heartbeats carry the leader's commit index whatever the follower matches, and it commits what it has up to there",
-    "Raft paper, figure 2, AppendEntries, receiver, step 5: at most up to the index of the last new entry",
+    "heartbeats carry a commit index past the follower's match index, so it commits unverified entries",
+    "Raft paper, figure 2, AppendEntries, receiver, step 5: commit at most up to the last new entry",
     "commit",
     ("safety", "linearizability"),
     _options(nemesis="partition"),
@@ -256,7 +254,7 @@ APPLY_BEFORE_COMMIT: Final = Bug(
 )
 DENY_WHAT_MAY_COME: Final = Bug(
     "deny-what-may-come",
-    "a deposed leader tells its clients that their commands did not happen, and the next one may commit them",
+    "a deposed leader reports pending commands as failed, although the next leader may commit them",
     "the client protocol: a failure is definite only if the command never takes effect",
     "commit",
     ("linearizability",),
@@ -268,16 +266,16 @@ DENY_WHAT_MAY_COME: Final = Bug(
 
 READ_WITHOUT_CONFIRMING: Final = Bug(
     "read-without-confirming",
-    "a leader answers linearizable reads from its own state without confirming that it still leads",
-    "Ongaro's dissertation, section 6.4, step 3: a round of heartbeats before a read-only query is answered",
+    "a leader serves linearizable reads without confirming that it is still the leader",
+    "Ongaro's dissertation, section 6.4, step 3: a heartbeat round precedes every read-only query",
     "reads",
     ("linearizability", "log indexes"),
     _options(nemesis="partition"),
 )
 READ_BEFORE_OWN_COMMIT: Final = Bug(
     "read-before-own-commit",
-    "a new leader takes its commit index for reads before it has committed an entry of its own term",
-    "Ongaro's dissertation, section 6.4, step 1: until then a leader does not know what is committed",
+    "a new leader serves reads before it has committed an entry of its own term",
+    "Ongaro's dissertation, section 6.4, step 1: a leader must commit an entry of its term before serving reads",
     "reads",
     ("linearizability", "log indexes"),
     _options(nemesis="kill,partition"),
@@ -301,39 +299,39 @@ LEASE_IGNORES_DRIFT: Final = Bug(
 WALL_CLOCK_LEASE: Final = Bug(
     "wall-clock-lease",
     "a leader measures its read lease on the wall clock instead of the monotonic clock",
-    "Ongaro's dissertation, section 6.4.1: leases rely on bounded clock drift, which wall clocks do not keep",
+    "Ongaro's dissertation, section 6.4.1: leases rely on bounded clock drift, which wall clocks do not provide",
     "reads",
     ("linearizability", "log indexes"),
     _options(nemesis="clock,partition", read_mode="lease"),
 )
 LEASE_KEPT_THROUGH_TRANSFER: Final = Bug(
     "lease-kept-through-transfer",
-    "a leader that has told another node to campaign goes on answering by its read lease",
-    "Ongaro's dissertation, section 6.4.1: the lease ends with a transfer, whose election voters do not put off",
+    "a leader keeps serving lease reads after starting a leadership transfer",
+    "Ongaro's dissertation, section 6.4.1: a leader must expire its lease before transferring leadership",
     "reads",
     ("linearizability", "log indexes"),
     _options(nemesis="membership,partition", read_mode="lease"),
 )
 IGNORE_CLIENT_INDEX: Final = Bug(
     "ignore-client-index",
-    "a node answers a sequential read at once, without waiting until it has applied the client's index",
-    "the sequential read's promise: reads see the client's own writes and never go back",
+    "a node serves a sequential read without waiting until it has applied the client's index",
+    "the sequential read guarantee: a client reads its own writes, and its reads are monotonic",
     "reads",
     ("log indexes",),
     _options(workload="follower-reads", nemesis="partition"),
 )
 REPORT_UNAPPLIED_INDEX: Final = Bug(
     "report-unapplied-index",
-    "a follower reports the last index of its log with what it reads, instead of the one that it has applied",
-    "the client protocol: a read's index is the one that the answering node's state had reached",
+    "a follower's read responses report its last log index instead of its applied index",
+    "the client protocol: a read reports the responding node's applied index",
     "reads",
     ("log indexes",),
     _options(workload="follower-reads"),
 )
 TAKE_ANY_READ_ANSWER: Final = Bug(
     "take-any-read-answer",
-    "a follower takes its leader's late answer to an earlier question for the answer to its newest one",
-    "Ongaro's dissertation, section 6.4: a read needs an index that was confirmed after it had come",
+    "a follower matches a late ReadIndex response to its newest request instead of the original one",
+    "Ongaro's dissertation, section 6.4: a read needs an index that was confirmed after the read arrived",
     "reads",
     ("linearizability", "log indexes"),
     _options(nemesis="packets,pause"),
@@ -341,27 +339,27 @@ TAKE_ANY_READ_ANSWER: Final = Bug(
 )
 VOTE_AT_ONCE_AFTER_RESTART: Final = Bug(
     "vote-at-once-after-restart",
-    "a restarted node votes at once, though it may have confirmed a leader's lease before",
-    "Ongaro's dissertation, section 6.4.1: a lease rests on voters that wait for an election timeout",
+    "a restarted node votes immediately, although it may have confirmed a lease that is still valid",
+    "Ongaro's dissertation, section 6.4.1: a lease relies on voters waiting for an election timeout",
     "reads",
     ("safety", "linearizability"),
     _options(nemesis="restart,partition", read_mode="lease"),
     report="tikv/tikv issue 15035",
 )
 
-# The state machine
+# State machine
 
 APPLY_RETRIES: Final = Bug(
     "apply-retries",
-    "a command that a client sent again is applied again",
-    "Ongaro's dissertation, section 6.3: a command of a session that was applied before gets the kept response",
+    "a command that a client retries is applied again",
+    "Ongaro's dissertation, section 6.3: a duplicate command in a session gets the cached response",
     "state machine",
     ("exactly once",),
     _options(workload="sessions"),
 )
 SNAPSHOT_WITHOUT_SESSIONS: Final = Bug(
     "snapshot-without-sessions",
-    "snapshots hold the values and not the sessions, so that a restored node applies retries again",
+    "snapshots omit the sessions, so a restored node applies retries again",
     "Ongaro's dissertation, section 6.3 and 5.1: session state is part of the state machine, and of its snapshots",
     "state machine",
     ("exactly once", "linearizability"),
@@ -369,7 +367,7 @@ SNAPSHOT_WITHOUT_SESSIONS: Final = Bug(
 )
 SESSION_EXPIRY_BY_CLOCK: Final = Bug(
     "session-expiry-by-clock",
-    "each node forgets sessions that were not used for a while by its own clock",
+    "each node expires idle sessions by its own clock",
     "Ongaro's dissertation, section 6.3: servers must agree on when a session expires",
     "state machine",
     ("exactly once",),
@@ -377,15 +375,15 @@ SESSION_EXPIRY_BY_CLOCK: Final = Bug(
 )
 SKIP_AFTER_SNAPSHOT: Final = Bug(
     "skip-after-snapshot",
-    "a node that is restored from a snapshot leaves out the first entry behind it",
-    "Raft paper, figure 3, state machine safety, and section 7: entries behind the snapshot's last index follow it",
+    "a node restored from a snapshot skips the first entry after it",
+    "Raft paper, figure 3, state machine safety, and section 7: every entry after a snapshot is applied",
     "state machine",
     ("safety", "linearizability"),
     _options(nemesis="kill,partition"),
 )
 REAPPLY_AFTER_SNAPSHOT: Final = Bug(
     "reapply-after-snapshot",
-    "a snapshot's index and sessions are noted one entry before its values, so that entry is applied again",
+    "a snapshot's index and sessions are one entry older than its values, so that entry is applied again",
     "Raft paper, section 7: a snapshot is the state at its last included index",
     "state machine",
     ("linearizability", "exactly once"),
@@ -393,7 +391,7 @@ REAPPLY_AFTER_SNAPSHOT: Final = Bug(
 )
 CAS_AT_PROPOSAL: Final = Bug(
     "cas-at-proposal",
-    "a leader compares when a compare-and-set is proposed, and sets when it is applied",
+    "a leader evaluates a compare-and-set when it is proposed, but writes when it is applied",
     "Raft paper, section 2: commands are decided by the state machine, in the order of the log",
     "state machine",
     ("linearizability",),
@@ -401,7 +399,7 @@ CAS_AT_PROPOSAL: Final = Bug(
 )
 RANGE_AT_PROPOSAL: Final = Bug(
     "range-at-proposal",
-    "a leader looks through a range of keys when a transaction is proposed, and writes when it is applied",
+    "a leader checks a transaction's key range when it is proposed, but writes when it is applied",
     "Raft paper, section 2: commands are decided by the state machine, in the order of the log",
     "state machine",
     ("linearizability",),
@@ -410,24 +408,24 @@ RANGE_AT_PROPOSAL: Final = Bug(
 )
 TRANSACTION_IN_PARTS: Final = Bug(
     "transaction-in-parts",
-    "a leader proposes a transaction's steps one by one, each when the one before it is applied",
-    "the transaction's promise: all of its steps in one entry, or none; nobody sees a state between two of them",
+    "a leader proposes each step of a transaction as a separate entry",
+    "transaction atomicity: all steps take effect or none, and no intermediate state is visible",
     "state machine",
     ("transactions",),
     _options(workload="bank"),
 )
 EXPIRY_BY_CLOCK: Final = Bug(
     "expiry-by-clock",
-    "each node ends what has a time to live in its own state, by its own clock",
-    "Raft paper, section 2: state machines are deterministic, so that the same log makes the same state",
+    "each node expires values and locks locally, by its own clock",
+    "Raft paper, section 2: state machines are deterministic, so the same log produces the same state",
     "state machine",
     ("fenced locks",),
     _options(workload="leases", nemesis="partition,kill,pause"),
 )
 EXPIRY_BY_WALL_CLOCK: Final = Bug(
     "expiry-by-wall-clock",
-    "a leader measures times to live on the wall clock, so that they end early when it is set forward",
-    "the client protocol: what has a time to live lasts that long by the leader's monotonic clock",
+    "a leader measures TTLs on the wall clock, so they expire early when it jumps forward",
+    "the client protocol: a TTL is measured on the leader's monotonic clock",
     "state machine",
     ("fenced locks",),
     _options(workload="leases", nemesis="clock"),
@@ -435,8 +433,8 @@ EXPIRY_BY_WALL_CLOCK: Final = Bug(
 )
 FORWARD_AGAIN: Final = Bug(
     "forward-again",
-    "a follower sends a client's command to the next leader too if the last one has not answered",
-    "Ongaro's dissertation, section 6.3: only a session's number makes it safe to send a command again",
+    "a follower forwards a command again to the next leader if the previous one did not respond",
+    "Ongaro's dissertation, section 6.3: only a session's sequence number makes a retry safe",
     "state machine",
     ("linearizability", "transactions"),
     _options(workload="counter,queue", nemesis="partition,kill"),
@@ -444,8 +442,8 @@ FORWARD_AGAIN: Final = Bug(
 )
 KEEP_REFUSED_STEPS: Final = Bug(
     "keep-refused-steps",
-    "a transaction that is refused at one of its steps leaves behind what the steps before have written",
-    "the transaction's promise: all of its steps, or none",
+    "a transaction that fails at one step keeps the writes of the earlier steps",
+    "transaction atomicity: all steps take effect or none",
     "state machine",
     ("transactions",),
     _options(workload="append"),
@@ -453,7 +451,7 @@ KEEP_REFUSED_STEPS: Final = Bug(
 )
 MERGE_SNAPSHOT: Final = Bug(
     "merge-snapshot",
-    "a follower adds a snapshot to the state that it has, so that removed members of sets come back",
+    "a follower merges a snapshot into its existing state, so removed set elements reappear",
     "Raft paper, figure 13, step 8: the snapshot's contents replace the state machine's",
     "state machine",
     ("safety", "linearizability"),
@@ -465,7 +463,7 @@ MERGE_SNAPSHOT: Final = Bug(
 
 TWO_CHANGES_AT_ONCE: Final = Bug(
     "two-changes-at-once",
-    "a leader begins a change of the membership while another is under way",
+    "a leader starts a membership change while another is in progress",
     "Ongaro's dissertation, section 4.3: C_old,new is committed, and C_new after it, before the next change begins",
     "membership",
     ("safety", "linearizability"),
@@ -473,7 +471,7 @@ TWO_CHANGES_AT_ONCE: Final = Bug(
 )
 CONFIGURATION_WHEN_COMMITTED: Final = Bug(
     "configuration-when-committed",
-    "a node uses a configuration when it learns that it is committed, not when its log has it",
+    "a node activates a configuration when it is committed instead of when it is appended",
     "Raft paper, section 6: a server always uses the latest configuration in its log, committed or not",
     "membership",
     ("safety", "linearizability"),
@@ -481,8 +479,8 @@ CONFIGURATION_WHEN_COMMITTED: Final = Bug(
 )
 COUNT_REMOVED: Final = Bug(
     "count-removed",
-    "a leader counts nodes that it has removed among those that have an entry, and sends them more",
-    "Raft paper, section 6: agreement takes majorities of the configuration's servers, and of no others",
+    "a leader keeps replicating to removed nodes and counts them toward the commit quorum",
+    "Raft paper, section 6: only servers in the configuration count toward a majority",
     "membership",
     ("safety", "linearizability"),
     _options(nemesis="membership,partition,kill"),
@@ -497,7 +495,7 @@ COUNT_LEARNERS: Final = Bug(
 )
 LEAVE_JOINT_EARLY: Final = Bug(
     "leave-joint-early",
-    "a leader appends the new configuration at once behind the joint one, which is not committed yet",
+    "a leader appends the new configuration before the joint one is committed",
     "Raft paper, section 6: only once C_old,new is committed may C_new be appended",
     "membership",
     ("safety", "linearizability"),
@@ -505,7 +503,7 @@ LEAVE_JOINT_EARLY: Final = Bug(
 )
 RESTART_WITH_OLD_MEMBERS: Final = Bug(
     "restart-with-old-members",
-    "a restarted node goes by the members of its snapshot, whatever its log says of them",
+    "a restarted node uses its snapshot's configuration and ignores later ones in its log",
     "Raft paper, section 6: a server always uses the latest configuration in its log",
     "membership",
     ("safety", "liveness"),
@@ -514,7 +512,7 @@ RESTART_WITH_OLD_MEMBERS: Final = Bug(
 )
 SNAPSHOT_WITH_NEWEST_MEMBERS: Final = Bug(
     "snapshot-with-newest-members",
-    "a snapshot names the newest members, also when they come after its end and are not committed",
+    "a snapshot records the latest configuration, even an uncommitted one past the snapshot's index",
     "Raft paper, section 7: a snapshot has the latest configuration as of its last included index",
     "membership",
     ("safety",),
@@ -523,7 +521,7 @@ SNAPSHOT_WITH_NEWEST_MEMBERS: Final = Bug(
 )
 KEEP_MEMBERS_THROUGH_SNAPSHOT: Final = Bug(
     "keep-members-through-snapshot",
-    "a node that installs a snapshot stays with a configuration that the snapshot has taken from its log",
+    "a node that installs a snapshot keeps a configuration from the log that the snapshot replaced",
     "Raft paper, figure 13, step 8: the snapshot's cluster configuration is loaded",
     "membership",
     ("safety",),
@@ -535,7 +533,7 @@ KEEP_MEMBERS_THROUGH_SNAPSHOT: Final = Bug(
 
 EQUAL_ELECTION_TIMEOUTS: Final = Bug(
     "equal-election-timeouts",
-    "all nodes wait equally long before they stand for election",
+    "all nodes use the same fixed election timeout",
     "Raft paper, 5.2: randomized election timeouts make split votes rare and resolve them quickly",
     "liveness",
     ("liveness",),
@@ -543,15 +541,15 @@ EQUAL_ELECTION_TIMEOUTS: Final = Bug(
 )
 LEAD_WITHOUT_QUORUM: Final = Bug(
     "lead-without-quorum",
-    "a leader that hears from no majority goes on leading",
-    "Ongaro's dissertation, section 6.2: a leader steps down after an election timeout without a majority's answers",
+    "a leader that hears from no majority does not step down",
+    "Ongaro's dissertation, section 6.2: a leader steps down if no majority responds within an election timeout",
     "liveness",
     ("liveness",),
     _options(nemesis="partition"),
 )
 REMOVED_NODE_CAMPAIGNS: Final = Bug(
     "removed-node-campaigns",
-    "a node that was removed stands for election again and again, and the others listen to it",
+    "a removed node keeps starting elections, and the other nodes take part in them",
     "Ongaro's dissertation, section 4.2.3: servers that hear from a leader refuse to take part in elections",
     "liveness",
     ("liveness",),
@@ -559,7 +557,7 @@ REMOVED_NODE_CAMPAIGNS: Final = Bug(
 )
 NEVER_SEND_SNAPSHOT: Final = Bug(
     "never-send-snapshot",
-    "a leader goes on offering the oldest entries that it has to a follower that needs older ones",
+    "a leader keeps sending its oldest entries to a follower that needs a snapshot",
     "Raft paper, section 7: the leader sends a snapshot when it has discarded the next entry that a follower needs",
     "liveness",
     ("liveness",),
@@ -567,8 +565,8 @@ NEVER_SEND_SNAPSHOT: Final = Bug(
 )
 NEVER_GIVE_UP_TRANSFER: Final = Bug(
     "never-give-up-transfer",
-    "a leader that hands over takes no commands until somebody else is elected, however long that takes",
-    "Ongaro's dissertation, section 3.10: a transfer that takes longer than an election timeout is given up",
+    "a leader never aborts a transfer, and rejects commands until another node is elected",
+    "Ongaro's dissertation, section 3.10: a transfer that takes longer than an election timeout is aborted",
     "liveness",
     ("liveness",),
     _options(nemesis="membership,partition,kill"),
@@ -576,7 +574,7 @@ NEVER_GIVE_UP_TRANSFER: Final = Bug(
 )
 LEARNERS_IGNORE_CANDIDATES: Final = Bug(
     "learners-ignore-candidates",
-    "a node votes only if it knows that it has a vote, and a learner may have been promoted without knowing it",
+    "a learner ignores vote requests, although it may have been promoted without knowing it",
     "Ongaro's dissertation, section 4.1: servers process requests by the sender's configuration, not their own",
     "liveness",
     ("liveness",),
@@ -585,8 +583,8 @@ LEARNERS_IGNORE_CANDIDATES: Final = Bug(
 )
 SILENT_IN_A_NEWER_TERM: Final = Bug(
     "silent-in-a-newer-term",
-    "a node in a newer term ignores its leader without a word, and nobody elects it: it is left out for good",
-    "Raft paper, 5.1 and figure 2: whoever refuses a message of an older term answers with its own",
+    "a node with a newer term silently ignores its leader and cannot win an election, so it never rejoins",
+    "Raft paper, 5.1 and figure 2: a server rejects a stale message by responding with its own term",
     "liveness",
     ("liveness",),
     _options(nemesis="membership,partition"),
@@ -660,4 +658,4 @@ BUGS: Final = {
         SILENT_IN_A_NEWER_TERM,
     )
 }
-"""By name, in the order of GROUPS."""
+"""All bugs by name, in the order of GROUPS."""

@@ -1,4 +1,4 @@
-"""raftctl: speak to one node by hand.
+"""raftctl: a command-line client for a single node.
 
     python3 -m node_image.raftctl --connect 127.0.0.1:8000 write k 5
     python3 -m node_image.raftctl --connect 127.0.0.1:8000 cas k 5 6
@@ -11,10 +11,9 @@
     python3 -m node_image.raftctl --connect 127.0.0.1:8000 reconfigure n1 n2 n4 --learners n5
     python3 -m node_image.raftctl --connect 127.0.0.1:8000 transfer n2
 
-A value, an element or a step is JSON, or else taken as a string. The answer is printed as one JSON line. Exit codes: 0
-ok (also a cas that did not match), 1 the node refused, 2 it is not known what became of it, 3 the node could not be
-reached. Nothing is ever sent twice. Only the standard library and docs/reference/client-protocol.md are needed to
-follow it.
+Values, elements and steps are parsed as JSON, or else taken as strings. The response is printed as one JSON line.
+Requests are never retried. Exit codes: 0 success (including a cas that did not match), 1 definite failure, 2 unknown
+outcome, 3 node unreachable. The protocol is described in docs/reference/client-protocol.md.
 """
 
 from __future__ import annotations
@@ -33,15 +32,15 @@ EXIT_UNREACHABLE: Final = 3
 
 
 class Unreachable(Exception):
-    """No node said hello: nothing was asked."""
+    """No node greeted the client, so the request was not sent."""
 
 
-class NoAnswer(Exception):
-    """The request was sent, and the connection gave no answer."""
+class NoResponse(Exception):
+    """The request was sent, but no response arrived."""
 
 
-def ask(host: str, port: int, request: dict[str, Any], timeout_s: float) -> dict[str, Any]:
-    """The node's answer. Raises Unreachable, NoAnswer."""
+def send_request(host: str, port: int, request: dict[str, Any], timeout_s: float) -> dict[str, Any]:
+    """Sends one request and returns the response. Raises Unreachable or NoResponse."""
     try:
         connection = socket.create_connection((host, port), timeout=timeout_s)
     except OSError as error:
@@ -51,28 +50,28 @@ def ask(host: str, port: int, request: dict[str, Any], timeout_s: float) -> dict
         try:
             stream.write(json.dumps({"id": 1, **request}).encode() + b"\n")
             stream.flush()
-            answer = json.loads(stream.readline())
+            response = json.loads(stream.readline())
         except (OSError, ValueError) as error:
-            raise NoAnswer(f"no answer from {host}:{port}: {_reason(error)}") from None
-    assert isinstance(answer, dict)
-    return answer
+            raise NoResponse(f"no response from {host}:{port}: {_reason(error)}") from None
+    assert isinstance(response, dict)
+    return response
 
 
-def _expect_hello(stream: Any, where: str) -> None:
+def _expect_hello(stream: Any, address: str) -> None:
     try:
         hello = json.loads(stream.readline())
         if hello["hello"] != "raftstorm":
             raise ValueError
     except (OSError, ValueError, KeyError, TypeError):
-        raise Unreachable(f"no node says hello at {where}") from None
+        raise Unreachable(f"no raftstorm greeting from {address}") from None
 
 
 def _reason(error: Exception) -> str:
     return "timed out" if isinstance(error, TimeoutError) else "the connection was closed"
 
 
-class _Words(argparse.ArgumentParser):
-    """Raises ValueError where others print and exit."""
+class _RaisingParser(argparse.ArgumentParser):
+    """A parser that raises ValueError instead of printing and exiting."""
 
     def error(self, message: str) -> NoReturn:
         raise ValueError(message)
@@ -82,86 +81,90 @@ class _Words(argparse.ArgumentParser):
 
 
 def request(words: Sequence[str]) -> dict[str, Any]:
-    """What these words ask of a node: `["read", "k"]`. Raises ValueError."""
-    options = _parser(_Words).parse_args(words)
-    asked: dict[str, Any] = options.request(options)
-    return asked
+    """Converts command-line words such as `["read", "k"]` to a request. Raises ValueError."""
+    options = _parser(_RaisingParser).parse_args(words)
+    parsed: dict[str, Any] = options.request(options)
+    return parsed
 
 
 def main(arguments: list[str] | None = None) -> int:
     options = _parser().parse_args(arguments)
     host, port = options.connect
     try:
-        answer = ask(host, port, options.request(options), options.timeout)
+        response = send_request(host, port, options.request(options), options.timeout)
     except Unreachable as error:
-        return _complain(str(error), EXIT_UNREACHABLE)
-    except NoAnswer as error:
-        known = options.op in ("read", "status", "state", "members")
-        return _complain(f"{error}{'' if known else '; it may have happened'}", EXIT_REFUSED if known else EXIT_UNKNOWN)
-    answer.pop("id", None)
-    if options.op == "members" and answer.get("ok"):
-        answer = {field: answer[field] for field in ("ok", "leader", "voters", "outgoing", "learners")}
-    print(json.dumps(answer))
-    if answer.get("ok"):
+        return _fail(str(error), EXIT_UNREACHABLE)
+    except NoResponse as error:
+        read_only = options.op in ("read", "status", "state", "members")
+        return _fail(
+            f"{error}{'' if read_only else '; it may have happened'}", EXIT_REFUSED if read_only else EXIT_UNKNOWN
+        )
+    response.pop("id", None)
+    if options.op == "members" and response.get("ok"):
+        response = {field: response[field] for field in ("ok", "leader", "voters", "outgoing", "learners")}
+    print(json.dumps(response))
+    if response.get("ok"):
         return EXIT_OK
-    return EXIT_REFUSED if answer.get("definite") else EXIT_UNKNOWN
+    return EXIT_REFUSED if response.get("definite") else EXIT_UNKNOWN
 
 
-def _complain(sentence: str, code: int) -> int:
-    print(f"raftctl: {sentence}", file=sys.stderr)
+def _fail(message: str, code: int) -> int:
+    print(f"raftctl: {message}", file=sys.stderr)
     return code
 
 
 def _parser(kind: type[argparse.ArgumentParser] = argparse.ArgumentParser) -> argparse.ArgumentParser:
-    parser = kind(prog="raftctl", description="Speak to one raftstorm node.")
+    parser = kind(prog="raftctl", description="Send a request to one raftstorm node.")
     parser.add_argument("--connect", type=_address, default=("127.0.0.1", 8000), metavar="HOST:PORT")
-    parser.add_argument("--timeout", type=float, default=10.0, metavar="SECONDS", help="for each step (default 10)")
+    parser.add_argument(
+        "--timeout", type=float, default=10.0, metavar="SECONDS", help="per network operation (default 10)"
+    )
     commands = parser.add_subparsers(dest="op", required=True)
-    read = commands.add_parser("read", help="what a key holds")
-    read.add_argument("key", nargs="+", help="several: their values at one log index")
-    read.add_argument("--contains", type=_value, metavar="ELEMENT", help="whether the set has this element")
+    read = commands.add_parser("read", help="read a key")
+    read.add_argument("key", nargs="+", help="several keys are read at the same log index")
+    read.add_argument("--contains", type=_value, metavar="ELEMENT", help="test whether the set contains this element")
     read.add_argument("--mode", choices=("linearizable", "lease", "sequential", "stale"), default="linearizable")
     read.add_argument("--min-index", type=int, default=0, help="sequential: wait until this log index is applied")
     read.set_defaults(request=_read)
-    for op, (what, *fields) in COMMANDS.items():
-        _add_command(commands.add_parser(op, help=what), fields)
-    status = commands.add_parser("status", help="what the node says of itself")
+    for op, (help_text, *fields) in COMMANDS.items():
+        _add_command(commands.add_parser(op, help=help_text), fields)
+    status = commands.add_parser("status", help="show the node's role, term and log indexes")
     status.set_defaults(request=lambda options: {"op": "status"})
-    state = commands.add_parser("state", help="digests of what the node holds, to compare nodes by")
+    state = commands.add_parser("state", help="show digests of the state machine, for comparing nodes")
     state.set_defaults(request=lambda options: {"op": "state"})
     _add_administration(commands)
     return parser
 
 
 def _add_administration(commands: Any) -> None:
-    members = commands.add_parser("members", help="who leads, votes and learns, as the node has it")
+    members = commands.add_parser("members", help="show the leader, voters and learners known to the node")
     members.set_defaults(request=lambda options: {"op": "status"})
-    reconfigure = commands.add_parser("reconfigure", help="change who votes and who learns; ask the leader")
-    reconfigure.add_argument("voters", nargs="+", metavar="NODE", help="all that vote afterwards")
-    reconfigure.add_argument("--learners", nargs="+", default=[], metavar="NODE", help="all that learn afterwards")
+    reconfigure = commands.add_parser("reconfigure", help="change the voters and learners (leader only)")
+    reconfigure.add_argument("voters", nargs="+", metavar="NODE", help="all voters after the change")
+    reconfigure.add_argument("--learners", nargs="+", default=[], metavar="NODE", help="all learners after the change")
     reconfigure.set_defaults(
         request=lambda options: {"op": "reconfigure", "voters": options.voters, "learners": options.learners}
     )
-    transfer = commands.add_parser("transfer", help="make another voter the leader; ask the leader")
+    transfer = commands.add_parser("transfer", help="transfer leadership to another voter (leader only)")
     transfer.add_argument("to", metavar="NODE")
     transfer.set_defaults(request=lambda options: {"op": "transfer", "to": options.to})
 
 
 COMMANDS: Final[dict[str, tuple[str, ...]]] = {
-    "write": ("give a key a value", "key", "value", "--ttl-ms"),
-    "cas": ("give a key a value if it has the expected one", "key", "expected", "new"),
+    "write": ("set a key", "key", "value", "--ttl-ms"),
+    "cas": ("set a key if it has the expected value", "key", "expected", "new"),
     "set-add": ("add an element to a set", "key", "element"),
-    "set-remove": ("take an element out of a set", "key", "element"),
-    "counter-add": ("count up, or down", "key", "amount"),
-    "enqueue": ("add an element at a queue's end", "key", "element"),
-    "dequeue": ("take a queue's oldest element", "key"),
-    "drain": ("take all elements of a queue", "key"),
-    "acquire": ("acquire a lock; the answer has its fencing token", "key", "--ttl-ms"),
+    "set-remove": ("remove an element from a set", "key", "element"),
+    "counter-add": ("add to a counter; the amount may be negative", "key", "amount"),
+    "enqueue": ("append an element to a queue", "key", "element"),
+    "dequeue": ("remove and return the oldest element of a queue", "key"),
+    "drain": ("remove and return all elements of a queue", "key"),
+    "acquire": ("acquire a lock and return its fencing token", "key", "--ttl-ms"),
     "release": ("release a lock by its token", "key", "token"),
-    "generate": ("an id that is given out once",),
-    "txn": ("steps over several keys, all or none; each a JSON list: what, key, value", "steps"),
+    "generate": ("generate a unique id",),
+    "txn": ("run steps atomically; each is a JSON list of operation, key and value", "steps"),
 }
-"""What becomes an entry of the log: op -> what it does, and its fields; those with dashes may be left out."""
+"""The help text and fields of each op that becomes a log entry. Fields with dashes are optional."""
 
 
 def _add_command(command: argparse.ArgumentParser, fields: Sequence[str]) -> None:
@@ -169,23 +172,23 @@ def _add_command(command: argparse.ArgumentParser, fields: Sequence[str]) -> Non
         if field == "key":
             command.add_argument(field)
         elif field == "--ttl-ms":
-            command.add_argument(field, type=int, help="it ends by itself after so many milliseconds")
+            command.add_argument(field, type=int, help="expire after this many milliseconds")
         else:
             command.add_argument(field, type=_value, nargs="+" if field == "steps" else None)
-    command.add_argument("--session", help="with --seq: sent again, the same command takes effect once")
+    command.add_argument("--session", help="with --seq, makes retries of the command take effect once")
     command.add_argument("--seq", type=int)
     names = [field.lstrip("-").replace("-", "_") for field in fields]
     command.set_defaults(request=lambda options: {"op": options.op, **_given(options, [*names, "session", "seq"])})
 
 
 def _read(options: argparse.Namespace) -> dict[str, Any]:
-    asked = {"keys": options.key} if len(options.key) > 1 else {"key": options.key[0]}
+    keys = {"keys": options.key} if len(options.key) > 1 else {"key": options.key[0]}
     fields = {"mode": options.mode, "min_index": options.min_index, "timeout_s": options.timeout}
-    return {"op": "read", **asked, **_given(options, ["contains"]), **fields}
+    return {"op": "read", **keys, **_given(options, ["contains"]), **fields}
 
 
 def _given(options: argparse.Namespace, names: Sequence[str]) -> dict[str, Any]:
-    """The fields that are not left out. (A value of null is one of them.)"""
+    """Returns the named options, omitting optional ones that were not given. A required value may be null."""
     optional = ("ttl_ms", "session", "seq", "contains")
     values = {name: getattr(options, name) for name in names}
     return {name: value for name, value in values.items() if value is not None or name not in optional}

@@ -1,12 +1,12 @@
-"""How a node gets a bug of the catalogue: a class, or a function, with the mistake replaces the correct one.
+"""Injects a catalogued bug by replacing a class or function with a buggy variant.
 
-    log = variant(Log, bugs)(0, 0, entries)         where the node is put together: the place of the switch
+    log = variant(Log, bugs)(0, 0, entries)     where the node is assembled
 
-    @mistake(NO_PREVIOUS_CHECK, instead_of=Log)     in the package's `mistakes`
+    @inject(NO_PREVIOUS_CHECK, replaces=Log)    in the package's `injected_bugs` module
     class TrustingLog(Log): ...
 
-The choice is made once, when the node starts. So a node without bugs runs exactly the code that one reads, without any
-checks for bugs in it, and never even loads the mistakes; and each mistake is described in one place.
+The variant is chosen when the object is constructed. The correct code therefore contains no bug flags, a node without
+bugs never loads the variants, and each bug is implemented in one place.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ from .bugs import Bug
 
 T = TypeVar("T")
 
-_MISTAKES: Final[dict[tuple[Any, str], Any]] = {}
-"""(the right class or function, the bug's name) -> the one with the mistake."""
+_VARIANTS: Final[dict[tuple[Any, str], Any]] = {}
+"""Maps the correct class or function and a bug's name to the buggy variant."""
 
 
-def mistake(bug: Bug, *, instead_of: T) -> Callable[[T], T]:
-    """Declares a class (a subclass of the right one) or a function for nodes with this bug. A bug may need several."""
+def inject(bug: Bug, *, replaces: T) -> Callable[[T], T]:
+    """Registers a subclass or function as the variant for `bug`. One bug may need several variants."""
 
-    def declare(wrong: T) -> T:
-        assert (instead_of, bug.name) not in _MISTAKES
-        _MISTAKES[instead_of, bug.name] = wrong
-        return wrong
+    def register(buggy: T) -> T:
+        assert (replaces, bug.name) not in _VARIANTS
+        _VARIANTS[replaces, bug.name] = buggy
+        return buggy
 
-    return declare
+    return register
 
 
-def variant(right: T, bugs: frozenset[str]) -> T:
-    """`right` itself, or its replacement for one of `bugs`, declared in `mistakes` of the package of `right`."""
+def variant(correct: T, bugs: frozenset[str]) -> T:
+    """Returns the variant of `correct` that is registered for one of `bugs`, or else `correct` itself."""
     if not bugs:
-        return right
-    module: str = right.__module__
-    import_module(f"{module.rpartition('.')[0]}.mistakes")
-    wrong = [_MISTAKES[right, bug] for bug in sorted(bugs) if (right, bug) in _MISTAKES]
-    assert len(wrong) <= 1, f"two bugs at the same place: {', '.join(sorted(bugs))}"
-    found: T = wrong[0] if wrong else right
+        return correct
+    module: str = correct.__module__
+    import_module(f"{module.rpartition('.')[0]}.injected_bugs")
+    buggy = [_VARIANTS[correct, bug] for bug in sorted(bugs) if (correct, bug) in _VARIANTS]
+    assert len(buggy) <= 1, f"two bugs replace the same code: {', '.join(sorted(bugs))}"
+    found: T = buggy[0] if buggy else correct
     return found

@@ -51,7 +51,7 @@ class Around:
 
     def is_barred(self, raft: Raft) -> bool:
         """Whether it has heard a leader so recently that it votes for nobody."""
-        return raft._state.votes_barred_until > self.now(raft)
+        return raft._state.votes_withheld_until > self.now(raft)
 
     def could_answer(self, name: str, to: str) -> bool:
         """Whether messages between the two get through, and both work."""

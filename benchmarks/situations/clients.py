@@ -12,8 +12,8 @@ from raftstorm.harness.world.virtual import NS
 from raftstorm.node_image.raft import Raft, Role
 from raftstorm.node_image.raft.messages import AppendEntries
 from raftstorm.node_image.replica.command import Command, decode
+from raftstorm.node_image.replica.injected_bugs import SESSION_TTL_S
 from raftstorm.node_image.replica.messages import ForwardWrites
-from raftstorm.node_image.replica.mistakes import SESSION_TTL_S
 from raftstorm.node_image.replica.requests import COMMANDS, BadRequest, parse_command
 
 

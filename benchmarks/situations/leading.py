@@ -72,8 +72,8 @@ class Leading(Part):
             yield "deposed-read"
 
     def _index_told(self, sender: str, machine: Machine, raft: Raft, message: ReadIndexResponse) -> Iterator[str]:
-        waiting = [*raft._forwarded._asked]
-        newer = waiting[-1:] != [message.request] if waiting else bool(raft._forwarded._gathered)
+        waiting = [*raft._forwarded._inflight]
+        newer = waiting[-1:] != [message.request] if waiting else bool(raft._forwarded._queued)
         if message.index is not None and newer:
             yield "old-read-index"
 

@@ -10,7 +10,7 @@ from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.messages import AppendAccepted, AppendEntries, Heartbeat, InstallSnapshot
 from raftstorm.node_image.raft.quorum import agreed_index
 from raftstorm.node_image.storage import recover
-from raftstorm.node_image.storage.mistakes import recover_what_was_cut
+from raftstorm.node_image.storage.injected_bugs import recover_truncated_entries
 
 
 class Logs(Part):
@@ -25,7 +25,7 @@ class Logs(Part):
 
     def starts(self, machine: Machine, raft: Raft) -> Iterable[str]:
         files = machine.disk.read()
-        return ["cut-revived"] if recover_what_was_cut(files).entries != recover(files).entries else []
+        return ["cut-revived"] if recover_truncated_entries(files).entries != recover(files).entries else []
 
     def ends(self, raft: Raft, last: Told) -> Iterable[str]:
         return ["lost-tail"] if raft.last_index > raft.durable_index else []

@@ -139,7 +139,7 @@ class Members(Part):
     def is_asked(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterator[str]:
         if request.get("op") != "reconfigure" or raft._leadership is None:
             return
-        if raft.is_changing or raft._leadership.membership._wanted is not None:
+        if raft.is_changing or raft._leadership.membership._target is not None:
             yield "second-change"
         elif raft._leadership.has_committed_in_its_term:
             progress = raft._leadership.replication.progress
@@ -149,7 +149,7 @@ class Members(Part):
 
     def _waits_for_new_voters(self, raft: Raft, message: Heartbeat) -> Iterator[str]:
         leadership = raft._leadership
-        wanted = None if leadership is None else leadership.membership._wanted
+        wanted = None if leadership is None else leadership.membership._target
         if leadership is not None and wanted is not None:
             self._awaited[raft.id] = (leadership, wanted)
             return

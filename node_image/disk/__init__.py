@@ -1,23 +1,20 @@
-"""A disk that can lose power, run full, fail and rot: a user-space file system under a node's data folder.
+"""A FUSE file system for a node's data directory that can lose power, fill up, return errors and corrupt data.
 
-When a process is killed, the kernel keeps what it was given, so killing a server does not show what it forgot to sync.
-This file system keeps written data in its own memory, and passes them on to a real folder (the *store*) only at fsync
-or fdatasync. When power is lost, unsynced data are lost, all of them or a part.
+Killing a process does not reveal a missing fsync, because the kernel keeps the written data. This file system holds
+writes in its own memory and passes them to a real directory (the *store*) only on fsync or fdatasync. A power failure
+discards some or all of the unsynced data.
 
-**What is lost.** As much as POSIX permits a file system to lose, provided that it keeps a journal, as all common ones
-do:
+**What a power failure loses.** As much as POSIX allows a journaling file system to lose:
 
-- Of a file's changes since its last sync (writes, truncations) a number of the first ones remain; of the next write any
-  part; and of the sectors of those that remain, some may never have reached the disk.
-- Names are separate from what they name. A file that was created, renamed or removed certainly has its new name only
-  after an fsync of its folder: an fsync of the file alone keeps a file that nobody finds. Of the changes of names since
-  the last sync of any folder a number of the first ones remain.
+- A prefix of each file's unsynced changes (writes, truncations) survives, plus any part of the next write. Some sectors
+  of the surviving writes may never have reached the disk.
+- Directory entries are separate from file content. A create, rename or unlink is durable only after an fsync of the
+  directory, so syncing just the file may leave it unreachable. A prefix of the unsynced directory changes survives.
 
-**After a failed sync** the data that it should have stored are gone, and the next sync succeeds. Real kernels do the
-same, and a server that simply tries again relies on data that exist nowhere.
+**After a failed sync** the unsynced data is gone and the next sync succeeds. Real kernels do the same, so a server that
+simply retries relies on data that no longer exists.
 
-It knows nothing of Raft, nor of any system's files. Reading order: `changes` (of one file), `names` (of all), `store`,
-`volume` (files, names and crashes together; pure, over a store), `damage`, `filesystem` (the kernel's requests, and the
-faults that affect them), `control` (a socket for commands), `__main__`. Only the last three do I/O. In the image
-`node-disk` (node_image/bin) talks to it.
+This package knows nothing about Raft or any particular server. Reading order: `changes` (of one file), `namespace`
+(directory entries), `store`, `volume` (both together, with crashes), `damage`, `filesystem` (FUSE requests and their
+faults), `control` (the control socket), `__main__`. The script node_image/bin/node-disk is its client.
 """

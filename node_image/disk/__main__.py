@@ -1,4 +1,4 @@
-"""`python3 -m node_image.disk --store FOLDER --mount FOLDER --control SOCKET`: one disk, until it is killed."""
+"""`python3 -m node_image.disk --store DIR --mount DIR --control SOCKET`: serves a faulty disk until killed."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from .volume import Volume
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="node_image.disk", description="A disk that can fail.")
-    parser.add_argument("--store", type=Path, required=True, help="an empty folder for durable data")
+    parser = argparse.ArgumentParser(prog="node_image.disk", description="Mount a disk with injectable faults.")
+    parser.add_argument("--store", type=Path, required=True, help="an empty directory for durable data")
     parser.add_argument("--mount", type=Path, required=True, help="where to mount the file system")
-    parser.add_argument("--control", required=True, help="a socket for commands, which will be created")
+    parser.add_argument("--control", required=True, help="the control socket to create")
     arguments = parser.parse_args()
     filesystem = FileSystem(Volume(FolderStore(arguments.store)), str(arguments.store))
     # allow_other admits servers that do not run as root.

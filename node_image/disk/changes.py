@@ -1,4 +1,4 @@
-"""Unsynced changes of one file: how the file looks with them, and what a power failure leaves of them."""
+"""The unsynced changes of one file: how they appear to readers, and what survives a power failure."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from random import Random
 from typing import Final
 
 SECTOR_BYTES: Final = 512
-TORN_SHARE: Final = 0.7
-"""How often a part of the first lost write remains."""
-LOST_SECTORS_SHARE: Final = 0.3
-"""How often some sectors of the remaining writes have not reached the disk."""
-LOST_SECTOR_SHARE: Final = 0.4
+TORN_WRITE_PROBABILITY: Final = 0.7
+"""The probability that part of the first lost write survives."""
+SECTOR_LOSS_PROBABILITY: Final = 0.3
+"""The probability that a power failure also drops individual sectors of the surviving writes."""
+PER_SECTOR_LOSS_PROBABILITY: Final = 0.4
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,13 +28,13 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Resize:
-    """To this size, larger or smaller. New bytes read as zeros."""
+    """Truncates or extends a file. New bytes read as zeros."""
 
     size: int
 
 
 Change = Write | Resize
-"""Making the same changes twice in a row is making them once: each says what is there, not what to do to it."""
+"""Changes are idempotent: applying the same sequence twice equals applying it once."""
 
 
 def written_bytes(changes: Iterable[Change]) -> int:
@@ -42,22 +42,21 @@ def written_bytes(changes: Iterable[Change]) -> int:
 
 
 def size_after(size: int, changes: Iterable[Change]) -> int:
-    """The size of a file that had this `size`."""
+    """Returns the size of a file of `size` bytes after the changes."""
     for change in changes:
         size = max(size, change.end if change.data else size) if isinstance(change, Write) else change.size
     return size
 
 
 def settled_after(settled: int, changes: Sequence[Change]) -> int:
-    """How much of a file existed before these changes were synced, with something after it: the part that they only
-    overwrite. `settled`: the value before them."""
+    """Returns the length of the file's prefix that these changes leave untouched, or `settled` if there are none."""
     if not changes:
         return settled
     return min(0 if isinstance(change, Resize) else change.offset for change in changes)
 
 
 def overlay(content: bytearray, offset: int, changes: Iterable[Change]) -> None:
-    """Applies the changes to a piece of a file that begins at `offset` and reads as zeros after the file's old end."""
+    """Applies the changes to `content`, a slice of the file from `offset` that is zero-padded past the old end."""
     for change in changes:
         if isinstance(change, Resize):
             kept = min(max(change.size - offset, 0), len(content))
@@ -69,87 +68,97 @@ def overlay(content: bytearray, offset: int, changes: Iterable[Change]) -> None:
 
 
 def survivors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
-    """What a power failure leaves of changes to a file that had this durable `size`: a number of the first ones,
-    perhaps a part of the next one, and perhaps not every sector."""
+    """Returns what a power failure leaves of the changes to a file whose durable size is `size`: a prefix of them,
+    possibly part of the next write, and possibly with sectors missing."""
     kept = list(changes[: rng.randint(0, len(changes))])
-    cut = _cuts(changes, size)[len(kept)] if len(kept) < len(changes) else None
-    if cut and rng.random() < TORN_SHARE:
-        kept.append(cut.part(rng))
-    if rng.random() >= LOST_SECTORS_SHARE:
+    points = _tear_points_of_all(changes, size)[len(kept)] if len(kept) < len(changes) else None
+    if points and rng.random() < TORN_WRITE_PROBABILITY:
+        kept.append(points.part(rng))
+    if rng.random() >= SECTOR_LOSS_PROBABILITY:
         return kept
     return _without_some_sectors(kept, size, rng)
 
 
 def torn(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
-    """Everything before the last write that can be torn, and one part of that; nothing after it. `can_tear` has said
-    that this is possible. `size`: the file's durable one."""
-    number, cut = [(number, cut) for number, cut in enumerate(_cuts(changes, size)) if cut][-1]
-    assert cut is not None
-    return [*changes[:number], cut.part(rng)]
+    """Returns the changes before the last tearable write, followed by part of that write. Requires `can_tear`."""
+    number, points = [(number, points) for number, points in enumerate(_tear_points_of_all(changes, size)) if points][
+        -1
+    ]
+    assert points is not None
+    return [*changes[:number], points.part(rng)]
 
 
 def can_tear(changes: Sequence[Change], size: int) -> bool:
-    return any(_cuts(changes, size))
+    return any(_tear_points_of_all(changes, size))
 
 
 @dataclass(frozen=True, slots=True)
-class _Cut:
-    """Where a write can end too early: a disk writes a sector with existing content as a whole or not at all, so there
-    only between sectors; but where a file grows at any byte, since its size is stored elsewhere."""
+class _TearPoints:
+    """The lengths to which a write can be torn.
+
+    Existing content is overwritten in whole sectors. A growing file can end at any byte, since its size is stored
+    separately.
+    """
 
     write: Write
     sectors: range
-    """Numbers of bytes, in whole sectors of existing content."""
+    """Lengths that end at a sector boundary within existing content."""
     grown: range
-    """Numbers of bytes, in single bytes of new content."""
+    """Lengths that end within newly appended content."""
 
     def __bool__(self) -> bool:
         return bool(self.sectors or self.grown)
 
     def part(self, rng: Random) -> Write:
-        place = rng.randrange(len(self.sectors) + len(self.grown))
-        kept = self.sectors[place] if place < len(self.sectors) else self.grown[place - len(self.sectors)]
+        choice = rng.randrange(len(self.sectors) + len(self.grown))
+        kept = self.sectors[choice] if choice < len(self.sectors) else self.grown[choice - len(self.sectors)]
         return Write(self.write.offset, self.write.data[:kept])
 
 
-def _cuts(changes: Sequence[Change], size: int) -> list[_Cut | None]:
-    """For each change; None for one that is not a write. `size`: the file's size before them."""
-    cuts: list[_Cut | None] = []
+def _tear_points_of_all(changes: Sequence[Change], size: int) -> list[_TearPoints | None]:
+    """Returns each change's tear points, or None for a resize. `size` is the file's size before the changes."""
+    all_points: list[_TearPoints | None] = []
     for change in changes:
-        cuts.append(_cut(change, size) if isinstance(change, Write) else None)
+        all_points.append(_tear_points(change, size) if isinstance(change, Write) else None)
         size = size_after(size, [change])
-    return cuts
+    return all_points
 
 
-def _cut(write: Write, size: int) -> _Cut:
-    there = min(max(size - write.offset, 0), len(write.data))
+def _tear_points(write: Write, size: int) -> _TearPoints:
+    overwritten = min(max(size - write.offset, 0), len(write.data))
     to_next_sector = SECTOR_BYTES - write.offset % SECTOR_BYTES
-    return _Cut(write, range(to_next_sector, there, SECTOR_BYTES), range(max(there, 1), len(write.data)))
+    return _TearPoints(
+        write, range(to_next_sector, overwritten, SECTOR_BYTES), range(max(overwritten, 1), len(write.data))
+    )
 
 
 def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
-    """A file's size is stored elsewhere than its content, so it is correct: a lost sector reads as it was before, and
-    as zeros if it did not exist. A sector that was written several times may be as it was after any of these writes."""
-    times = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in _sectors(change))
+    """Drops random sectors from the writes, but keeps the file size, which is stored separately.
+
+    A lost sector reads as before, or as zeros if it is new. A sector written several times may keep any of its
+    versions.
+    """
+    write_counts = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in _sectors(change))
     kept = {
-        sector: rng.randrange(count) if rng.random() < LOST_SECTOR_SHARE else count for sector, count in times.items()
+        sector: rng.randrange(count) if rng.random() < PER_SECTOR_LOSS_PROBABILITY else count
+        for sector, count in write_counts.items()
     }
-    left: list[Change] = []
+    surviving: list[Change] = []
     for change in changes:
         size = size_after(size, [change])
         if isinstance(change, Resize):
-            left.append(change)
+            surviving.append(change)
             continue
-        left.append(Resize(size))
+        surviving.append(Resize(size))
         for sector, piece in _sectors(change):
             kept[sector] -= 1
             if kept[sector] >= 0:
-                left.append(piece)
-    return left
+                surviving.append(piece)
+    return surviving
 
 
 def _sectors(write: Write) -> Iterator[tuple[int, Write]]:
-    """The write in pieces, each with the number of its sector."""
+    """Splits a write at sector boundaries and yields each piece with its sector number."""
     begin = write.offset
     while begin < write.end:
         end = min(write.end, (begin // SECTOR_BYTES + 1) * SECTOR_BYTES)

@@ -1,11 +1,9 @@
-"""The kernel's requests to the file system, answered by the volume, and affected by the faults in force.
+"""Serves FUSE requests from the volume, subject to the active faults.
 
-One event loop serves everything; only making data durable happens in threads. So nothing happens between two requests:
-when power fails, the server is killed and the disk switched off in one step, and any request that the kernel had
-already received is refused.
+One event loop handles all requests, and only syncs run in threads. A power failure therefore kills the server and
+switches off the disk in one atomic step, and requests that the kernel has already queued fail.
 
-The kernel caches nothing beyond one opening of a file, so the next process sees everything that a crash or a fault has
-changed.
+The kernel caches nothing beyond one open of a file, so the next process sees the full effect of a crash or fault.
 """
 
 from __future__ import annotations
@@ -24,47 +22,46 @@ from typing import Any, Final
 import pyfuse3
 import trio
 
-from .names import Inode
+from .namespace import Inode
 from .volume import ROOT, Node, Outage, Volume
 
 PROBE_NAME: Final = b".raftstorm-probe"
-"""A file in the root that no listing shows and that nothing stores. Whatever is written, synced and read there is
-subject to the same faults as everything else, so they can be proven without touching a server's files."""
+"""A hidden, unstored file in the root. It is subject to the same faults as other files, so the harness can verify a
+fault without touching the server's data.
+"""
 PROBE: Final[Inode] = 1 << 62
-SPREAD: Final = (0.8, 1.2)
-"""How much a slow sync may differ from the requested time."""
+SYNC_JITTER: Final = (0.8, 1.2)
+"""The range of the random factor applied to the delay of a slow sync."""
 BLOCK_BYTES: Final = 4096
 
 
 @dataclass
 class Faults:
-    """The faults in force."""
-
     sync_s: float = 0.0
-    """How much longer a sync takes."""
+    """The delay added to every sync."""
     no_space: bool = False
     write_fails: bool = False
     sync_fails: bool = False
     read_fails: bool = False
     off: bool = False
-    """The machine is without power."""
+    """True while the power is off."""
 
 
 @dataclass
-class Fuse:
-    """A pending power failure: after this many more changes and syncs by the server. With `tear`: at a sync that can be
-    torn, after this many of those."""
+class PowerCutTrigger:
+    """A pending power failure that fires after `left` more changes and syncs. With `tear`, only syncs that can be torn
+    count."""
 
     pid: int
     rng: Random
     left: int
     tear: bool
-    blown: trio.Event = field(default_factory=trio.Event)
+    fired: trio.Event = field(default_factory=trio.Event)
 
 
 @dataclass
-class Syncs:
-    """The servers' requests, and how long they took, since counting began."""
+class SyncStats:
+    """Statistics of the server's syncs since the faults last changed."""
 
     count: int = 0
     failed: int = 0
@@ -72,7 +69,7 @@ class Syncs:
 
 
 def _kill_session(leader: int) -> None:
-    """Kill a server and its children. One that survived its entrypoint script would see I/O errors, not power loss."""
+    """Kills a server and its children. A child that survived would see I/O errors instead of a power loss."""
     os.kill(leader, signal.SIGKILL)
     for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
         with suppress(ProcessLookupError, PermissionError):
@@ -81,20 +78,20 @@ def _kill_session(leader: int) -> None:
 
 
 class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
-    """The methods for the kernel's requests have pyfuse3's names."""
+    """The request handlers use the method names that pyfuse3 requires."""
 
     def __init__(self, volume: Volume, store_path: str) -> None:
         super().__init__()
         self.volume = volume
         self.faults = Faults()
-        self.syncs = Syncs()
-        self.fuse: Fuse | None = None
+        self.syncs = SyncStats()
+        self.trigger: PowerCutTrigger | None = None
         self.outage: Outage | None = None
-        """The last one."""
+        """The most recent power failure."""
         self._store_path = store_path
         self._rng = Random()
         self._handles: dict[int, Inode] = {}
-        """What servers have open."""
+        """The inode of each open file handle."""
         self._last_handle = 0
         self._probe = b""
         self._locks: dict[Inode, trio.Lock] = {}
@@ -102,17 +99,17 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         self._stored = trio.Condition()
 
     async def lose_power(self, pid: int, rng: Random, *, tear: bool = False) -> Outage:
-        """Kills the server and discards unsynced data. The disk is off from now on."""
+        """Kills the server, discards unsynced data and switches the disk off."""
         _kill_session(pid)
         self.faults.off = True
-        fuse, self.fuse = self.fuse, None
+        trigger, self.trigger = self.trigger, None
         async with self._stored:
             while self._storing:
                 await self._stored.wait()
         self._handles.clear()
         self.outage = self.volume.lose_power(rng, tear=tear)
-        if fuse is not None:
-            fuse.blown.set()
+        if trigger is not None:
+            trigger.fired.set()
         return self.outage
 
     # Names
@@ -130,7 +127,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def create(self, parent_inode: Inode, name: bytes, mode: int, flags: int, ctx: Any) -> tuple[Any, Any]:
         with self._errors():
             await self._before_change()
-            inode = self.volume.make(parent_inode, name, self._node(mode, ctx))
+            inode = self.volume.create(parent_inode, name, self._node(mode, ctx))
             return self._opened(inode), self._attributes(inode)
 
     async def mknod(self, parent_inode: Inode, name: bytes, mode: int, rdev: int, ctx: Any) -> Any:
@@ -144,7 +141,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def _make(self, folder: Inode, name: bytes, mode: int, ctx: Any) -> Any:
         with self._errors():
             await self._before_change()
-            return self._attributes(self.volume.make(folder, name, self._node(mode, ctx)))
+            return self._attributes(self.volume.create(folder, name, self._node(mode, ctx)))
 
     async def link(self, inode: Inode, new_parent_inode: Inode, new_name: bytes, ctx: Any) -> Any:
         with self._errors():
@@ -165,7 +162,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
     async def rename(
         self, parent_inode_old: Inode, name_old: bytes, parent_inode_new: Inode, name_new: bytes, flags: int, ctx: Any
     ) -> None:
-        if flags:  # not to replace, or to exchange: rare, and refused by many file systems
+        if flags:  # RENAME_NOREPLACE and RENAME_EXCHANGE, which many file systems reject too
             raise pyfuse3.FUSEError(errno.EINVAL)
         with self._errors():
             await self._before_change(grows=False)
@@ -175,10 +172,9 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         return inode
 
     async def readdir(self, fh: int, start_id: int, token: Any) -> None:
-        """The id of an entry is its inode: the entries after it are the same, whatever has been added or removed
-        meanwhile."""
+        """Uses inodes as entry ids, so that a listing resumes correctly after concurrent changes."""
         with self._errors():
-            for name, inode in self.volume.listed(fh):
+            for name, inode in self.volume.entries(fh):
                 if inode > start_id and not pyfuse3.readdir_reply(token, name, self._attributes(inode), inode):
                     return
 
@@ -193,14 +189,14 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
 
     async def read(self, fh: int, off: int, size: int) -> bytes:
         with self._errors():
-            self._check(self.faults.read_fails, errno.EIO)
+            self._fail_if(self.faults.read_fails, errno.EIO)
             inode = self._inode(fh)
             return self._probe[off : off + size] if inode == PROBE else self.volume.read(inode, off, size)
 
     async def write(self, fh: int, off: int, buf: bytes) -> int:
         with self._errors():
             inode = self._inode(fh)
-            await self._before_change(proving=inode == PROBE)
+            await self._before_change(is_probe=inode == PROBE)
             if inode == PROBE:
                 self._probe = buf
             else:
@@ -214,7 +210,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
                 await self._before_change(grows=attr.st_size > self.volume.node(inode).size)
                 self.volume.resize(inode, attr.st_size)
             if inode != PROBE:
-                self._take_attributes(self.volume.node(inode), attr, fields)
+                self._update_attributes(self.volume.node(inode), attr, fields)
             return self._attributes(inode)
 
     async def flush(self, fh: int) -> None:
@@ -226,40 +222,40 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             self.volume.closed(inode)
 
     async def statfs(self, ctx: Any) -> Any:
-        real, told = os.statvfs(self._store_path), pyfuse3.StatvfsData()
+        real, stats = os.statvfs(self._store_path), pyfuse3.StatvfsData()
         for name in ("f_bsize", "f_frsize", "f_blocks", "f_files", "f_ffree", "f_favail", "f_namemax"):
-            setattr(told, name, getattr(real, name))
-        told.f_bfree = 0 if self.faults.no_space else real.f_bfree
-        told.f_bavail = 0 if self.faults.no_space else real.f_bavail
-        return told
+            setattr(stats, name, getattr(real, name))
+        stats.f_bfree = 0 if self.faults.no_space else real.f_bfree
+        stats.f_bavail = 0 if self.faults.no_space else real.f_bavail
+        return stats
 
     # Durability
 
     async def fsync(self, fh: int, datasync: bool) -> None:
         with self._errors():
             inode = self._inode(fh)
-            await self._sync(inode, proving=inode == PROBE)
+            await self._sync(inode, is_probe=inode == PROBE)
 
     async def fsyncdir(self, fh: int, datasync: bool) -> None:
         with self._errors():
-            await self._sync(fh, proving=False)
+            await self._sync(fh, is_probe=False)
 
-    async def _sync(self, inode: Inode, *, proving: bool) -> None:
-        """Makes a file or a folder durable."""
+    async def _sync(self, inode: Inode, *, is_probe: bool) -> None:
+        """Makes a file or directory durable."""
         began = time.monotonic()
-        await self._before_sync(proving)
+        await self._before_sync(is_probe)
         if self.faults.sync_s:
-            await trio.sleep(self.faults.sync_s * self._rng.uniform(*SPREAD))
-            self._check(self.faults.off, errno.EIO)
+            await trio.sleep(self.faults.sync_s * self._rng.uniform(*SYNC_JITTER))
+            self._fail_if(self.faults.off, errno.EIO)
         if self.faults.sync_fails:
-            self._fail_sync(inode, proving)
-        if not proving:
+            self._fail_sync(inode, is_probe)
+        if not is_probe:
             await self._make_durable(inode)
             self.syncs.count += 1
             self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
 
-    def _fail_sync(self, inode: Inode, proving: bool) -> None:
-        if not proving:
+    def _fail_sync(self, inode: Inode, is_probe: bool) -> None:
+        if not is_probe:
             self.syncs.failed += 1
             self.volume.fail_sync(inode)
         raise pyfuse3.FUSEError(errno.EIO)
@@ -269,7 +265,7 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             self.volume.sync_folder(inode)
             return
         async with self._locks.setdefault(inode, trio.Lock()):
-            self._check(self.faults.off, errno.EIO)
+            self._fail_if(self.faults.off, errno.EIO)
             changes = self.volume.begin_sync(inode)
             self._storing += 1
             try:
@@ -283,35 +279,35 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         async with self._stored:
             self._stored.notify_all()
 
-    # What may come in the way
+    # Fault injection
 
-    async def _before_change(self, *, grows: bool = True, proving: bool = False) -> None:
-        if not proving:
-            await self._burn(syncing=False)
-        self._check(self.faults.off or self.faults.write_fails, errno.EIO)
-        self._check(grows and self.faults.no_space, errno.ENOSPC)
+    async def _before_change(self, *, grows: bool = True, is_probe: bool = False) -> None:
+        if not is_probe:
+            await self._advance_trigger(syncing=False)
+        self._fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
+        self._fail_if(grows and self.faults.no_space, errno.ENOSPC)
 
-    async def _before_sync(self, proving: bool) -> None:
-        if not proving:
-            await self._burn(syncing=True)
-        self._check(self.faults.off, errno.EIO)
+    async def _before_sync(self, is_probe: bool) -> None:
+        if not is_probe:
+            await self._advance_trigger(syncing=True)
+        self._fail_if(self.faults.off, errno.EIO)
 
-    async def _burn(self, *, syncing: bool) -> None:
-        """Cuts the power if it is due to fail now."""
-        fuse = self.fuse
-        if fuse is None or (fuse.tear and not (syncing and self.volume.can_tear())):
+    async def _advance_trigger(self, *, syncing: bool) -> None:
+        """Counts one operation toward the pending power failure, and cuts the power when it is due."""
+        trigger = self.trigger
+        if trigger is None or (trigger.tear and not (syncing and self.volume.can_tear())):
             return
-        if fuse.left == 0:
-            await self.lose_power(fuse.pid, fuse.rng, tear=fuse.tear)
-        fuse.left -= 1
+        if trigger.left == 0:
+            await self.lose_power(trigger.pid, trigger.rng, tear=trigger.tear)
+        trigger.left -= 1
 
-    def _check(self, fails: bool, number: int) -> None:
+    def _fail_if(self, fails: bool, number: int) -> None:
         if fails:
             raise pyfuse3.FUSEError(number)
 
     @contextmanager
     def _errors(self) -> Iterator[None]:
-        """The sizes of the volume and its store, in the kernel's format."""
+        """Converts OSErrors to FUSE errors."""
         try:
             yield
         except OSError as error:
@@ -327,14 +323,14 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
         return pyfuse3.FileInfo(fh=self._last_handle, keep_cache=False)
 
     def _inode(self, handle: int) -> Inode:
-        """For something that is open. Whatever was opened before a power failure no longer is."""
-        self._check(handle not in self._handles, errno.EIO)
+        """Returns the inode of an open handle. A power failure invalidates all handles."""
+        self._fail_if(handle not in self._handles, errno.EIO)
         return self._handles[handle]
 
     def _node(self, mode: int, ctx: Any) -> Node:
         return Node(mode, ctx.uid, ctx.gid, time.time_ns())
 
-    def _take_attributes(self, node: Node, attr: Any, fields: Any) -> None:
+    def _update_attributes(self, node: Node, attr: Any, fields: Any) -> None:
         if fields.update_mode:
             node.mode = attr.st_mode
         if fields.update_uid:
@@ -345,11 +341,16 @@ class FileSystem(pyfuse3.Operations):  # type: ignore[misc]
             node.mtime_ns = attr.st_mtime_ns
 
     def _attributes(self, inode: Inode) -> Any:
-        told = pyfuse3.EntryAttributes()
-        told.st_ino, told.entry_timeout, told.attr_timeout = inode, 0, 0
+        attributes = pyfuse3.EntryAttributes()
+        attributes.st_ino, attributes.entry_timeout, attributes.attr_timeout = inode, 0, 0
         node = Node(stat.S_IFREG | 0o600, size=len(self._probe)) if inode == PROBE else self.volume.node(inode)
-        told.st_mode, told.st_uid, told.st_gid, told.st_size = node.mode, node.uid, node.gid, node.size
-        told.st_mtime_ns = told.st_ctime_ns = told.st_atime_ns = node.mtime_ns
-        told.st_nlink = 1 if inode == PROBE else self.volume.links(inode)
-        told.st_blksize, told.st_blocks = BLOCK_BYTES, -(-node.size // 512)
-        return told
+        attributes.st_mode, attributes.st_uid, attributes.st_gid, attributes.st_size = (
+            node.mode,
+            node.uid,
+            node.gid,
+            node.size,
+        )
+        attributes.st_mtime_ns = attributes.st_ctime_ns = attributes.st_atime_ns = node.mtime_ns
+        attributes.st_nlink = 1 if inode == PROBE else self.volume.links(inode)
+        attributes.st_blksize, attributes.st_blocks = BLOCK_BYTES, -(-node.size // 512)
+        return attributes

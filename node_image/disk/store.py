@@ -1,4 +1,4 @@
-"""The storage of durable data: one file for each inode, in a real folder."""
+"""Backing storage for durable data: one file per inode in a real directory."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from .changes import Change, Resize
-from .names import Inode
+from .namespace import Inode
 
 
 class Store(Protocol):
@@ -17,10 +17,10 @@ class Store(Protocol):
     def size(self, inode: Inode) -> int: ...
 
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
-        """Less than `size` bytes where the file ends."""
+        """Returns fewer than `size` bytes at the end of the file."""
 
     def apply(self, inode: Inode, changes: Sequence[Change]) -> None:
-        """Returns when they are durable. Other threads may change other files meanwhile."""
+        """Returns once the changes are durable. Other threads may change other files concurrently."""
 
     def remove(self, inode: Inode) -> None: ...
 
@@ -31,7 +31,7 @@ class FolderStore:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._files: dict[Inode, int] = {}
-        """Descriptors."""
+        """The open file descriptor of each inode."""
 
     def size(self, inode: Inode) -> int:
         return os.fstat(self._file(inode)).st_size

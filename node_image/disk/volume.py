@@ -1,8 +1,8 @@
-"""Files and names together: what processes see, what is durable, and what a power failure leaves.
+"""The file system model: what processes see, what is durable, and what survives a power failure.
 
-Pure, except for the store that it is given. Making changes durable takes time, so a sync has two halves: `begin_sync`
-says what has to be made durable, and when the store has it, `end_sync` marks it as such. Each file has only one sync at
-a time. Errors are OSErrors with the number that the kernel would return.
+It does no I/O except through its store. A sync takes time, so it has two phases: `begin_sync` returns the changes to
+store, and `end_sync` marks them durable. Each file has at most one sync in progress. Errors are OSErrors with the errno
+that the kernel would return.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from .changes import (
     torn,
     written_bytes,
 )
-from .names import Inode, Names, Step
+from .namespace import Inode, Namespace, Step
 from .store import Store
 
 ROOT: Final[Inode] = 1
@@ -35,29 +35,28 @@ ROOT: Final[Inode] = 1
 
 @dataclass
 class Node:
-    """A file or a folder. `mode` includes its type; owner, mode and times are kept, but durability does not apply to
-    them."""
+    """A file or directory. `mode` includes the file type. A power failure never loses owner, mode or times."""
 
     mode: int
     uid: int = 0
     gid: int = 0
     mtime_ns: int = 0
     size: int = 0
-    """With all changes."""
+    """The size including unsynced changes."""
     changes: list[Change] = field(default_factory=list)
-    """Since the last sync."""
+    """The changes since the last sync."""
     settled: int = 0
-    """How many bytes of a file were durable before the last sync that made it longer."""
+    """The number of bytes that were durable before the last sync that extended the file."""
     opened: int = 0
-    """How many times processes have it open."""
+    """The number of open handles."""
 
     @property
     def is_folder(self) -> bool:
         return stat.S_ISDIR(self.mode)
 
 
-class Durable(NamedTuple):
-    """For a file: its durable bytes, and those that were durable before the last sync that made it longer."""
+class DurableFile(NamedTuple):
+    """A file's durable size, and its size before the last sync that extended it."""
 
     path: str
     inode: Inode
@@ -66,7 +65,7 @@ class Durable(NamedTuple):
 
 
 class Loss(NamedTuple):
-    """What a power failure took and left of one file's unsynced data."""
+    """How much of one file's unsynced data a power failure lost and kept."""
 
     path: str
     lost_bytes: int
@@ -75,7 +74,7 @@ class Loss(NamedTuple):
 
 @dataclass(frozen=True)
 class Outage:
-    """What a power failure took: from files, and changes of names."""
+    """The file data and directory changes that a power failure lost."""
 
     files: list[Loss]
     names: list[str]
@@ -88,7 +87,7 @@ class Outage:
 class Volume:
     def __init__(self, store: Store) -> None:
         self.store = store
-        self._names = Names()
+        self._names = Namespace()
         self._nodes: dict[Inode, Node] = {ROOT: Node(stat.S_IFDIR | 0o755)}
         self._last: Inode = ROOT
 
@@ -109,17 +108,17 @@ class Volume:
             raise _error(errno.ENOENT)
         return inode
 
-    def listed(self, folder: Inode) -> list[tuple[bytes, Inode]]:
-        """In an order that does not change while names are added and removed."""
-        return sorted(self._names.listed(folder).items(), key=lambda entry: (entry[1], entry[0]))
+    def entries(self, folder: Inode) -> list[tuple[bytes, Inode]]:
+        """Lists a directory in an order that is stable while entries are added and removed."""
+        return sorted(self._names.entries(folder).items(), key=lambda entry: (entry[1], entry[0]))
 
     def links(self, inode: Inode) -> int:
         if self.node(inode).is_folder:
             return 2
         return sum(1 for named in self._names.current.values() if named == inode)
 
-    def make(self, folder: Inode, name: bytes, node: Node) -> Inode:
-        """A new file or folder."""
+    def create(self, folder: Inode, name: bytes, node: Node) -> Inode:
+        """Creates a file or directory."""
         self._check_free(folder, name)
         self._last += 1
         self._nodes[self._last] = node
@@ -141,18 +140,18 @@ class Volume:
         inode = self.lookup(folder, name)
         if not self.node(inode).is_folder:
             raise _error(errno.ENOTDIR)
-        if self._names.listed(inode):
+        if self._names.entries(inode):
             raise _error(errno.ENOTEMPTY)
         self._names.change(((folder, name), None))
 
     def rename(self, folder: Inode, name: bytes, to_folder: Inode, to_name: bytes) -> None:
-        """One step: after a crash there is the old name or the new one, never both, never neither."""
+        """Renames atomically: exactly one of the two names exists after a crash."""
         inode = self.lookup(folder, name)
-        there = self._names.current.get((to_folder, to_name))
-        if there == inode:
+        target = self._names.current.get((to_folder, to_name))
+        if target == inode:
             return
-        if there is not None:
-            self._check_replaceable(self.node(inode), there)
+        if target is not None:
+            self._check_replaceable(self.node(inode), target)
         self._names.change(((folder, name), None), ((to_folder, to_name), inode))
 
     def _check_free(self, folder: Inode, name: bytes) -> None:
@@ -161,10 +160,10 @@ class Volume:
         if (folder, name) in self._names.current:
             raise _error(errno.EEXIST)
 
-    def _check_replaceable(self, node: Node, there: Inode) -> None:
-        if self.node(there).is_folder != node.is_folder:
-            raise _error(errno.EISDIR if self.node(there).is_folder else errno.ENOTDIR)
-        if self._names.listed(there):
+    def _check_replaceable(self, node: Node, target: Inode) -> None:
+        if self.node(target).is_folder != node.is_folder:
+            raise _error(errno.EISDIR if self.node(target).is_folder else errno.ENOTDIR)
+        if self._names.entries(target):
             raise _error(errno.ENOTEMPTY)
 
     def _parent(self, folder: Inode) -> Inode:
@@ -194,86 +193,84 @@ class Volume:
     # Durability
 
     def begin_sync(self, inode: Inode) -> list[Change]:
-        """What has to be made durable now."""
+        """Returns the changes that this sync must store."""
         return list(self.node(inode).changes)
 
     def end_sync(self, inode: Inode, synced: int) -> None:
-        """The store has the first so many changes. Does nothing for a file that was lost in a power failure."""
+        """Marks the first `synced` changes as durable, unless a power failure has lost the file."""
         if (node := self._nodes.get(inode)) is not None:
             node.settled = settled_after(node.settled, node.changes[:synced])
             del node.changes[:synced]
 
     def sync_folder(self, folder: Inode) -> None:
-        self._names.sync(self._names.waiting(folder))
-        self.collect()
+        self._names.sync(self._names.steps_to_sync(folder))
+        self.collect_garbage()
 
     def fail_sync(self, inode: Inode) -> None:
-        """Unsynced changes are gone, even for processes; the next sync has nothing to do and will succeed."""
+        """Discards unsynced changes, even for readers. The next sync has nothing to do and succeeds."""
         node = self.node(inode)
         if node.is_folder:
-            self._names.forget(self._names.waiting(inode))
-            self.collect()
+            self._names.forget(self._names.steps_to_sync(inode))
+            self.collect_garbage()
         else:
             node.changes.clear()
             node.size = self.store.size(inode)
 
     def can_tear(self) -> bool:
-        """Whether there is an unsynced write that can be torn."""
+        """Returns True if some unsynced write can be torn."""
         return any(
             node.changes and can_tear(node.changes, self.store.size(inode)) for inode, node in self._nodes.items()
         )
 
     def lose_power(self, rng: Random, *, tear: bool = False) -> Outage:
-        """`tear`: a part of the last write remains, for each file where that is possible; otherwise any part of
-        everything."""
+        """Discards a random part of the unsynced data. With `tear`, each file's last write is torn where possible."""
         paths = self.paths()
         losses = [
             self._lose(inode, node, paths.get(inode, f"inode {inode}"), rng, tear)
             for inode, node in self._nodes.items()
             if node.changes
         ]
-        names = [_words(step, paths) for step in self._names.lose_power(rng)]
+        names = [_describe(step, paths) for step in self._names.lose_power(rng)]
         for node in self._nodes.values():
             node.opened = 0
-        self.collect()
+        self.collect_garbage()
         return Outage([loss for loss in losses if loss.lost_bytes or loss.kept_bytes], names)
 
     def _lose(self, inode: Inode, node: Node, path: str, rng: Random, tear: bool) -> Loss:
-        left: Sequence[Change]
+        surviving: Sequence[Change]
         size = self.store.size(inode)
         if tear and can_tear(node.changes, size):
-            left = torn(node.changes, size, rng)
+            surviving = torn(node.changes, size, rng)
         else:
-            left = survivors(node.changes, size, rng)
-        self.store.apply(inode, left)
-        written, kept = written_bytes(node.changes), written_bytes(left)
+            surviving = survivors(node.changes, size, rng)
+        self.store.apply(inode, surviving)
+        written, kept = written_bytes(node.changes), written_bytes(surviving)
         node.changes.clear()
         node.size, node.settled = self.store.size(inode), 0
         return Loss(path, written - kept, kept)
 
-    # What there is
+    # Inspection and cleanup
 
     def paths(self) -> dict[Inode, str]:
-        """For everything that has a name. Something with several names has the last of them."""
+        """Returns the path of every linked inode. An inode with several names gets the last one."""
         return {inode: path.decode(errors="replace") for inode, path in self._walk(ROOT, b"")}
 
-    def _walk(self, folder: Inode, above: bytes) -> Iterator[tuple[Inode, bytes]]:
-        for name, inode in sorted(self._names.listed(folder).items()):
-            yield inode, above + name
+    def _walk(self, folder: Inode, prefix: bytes) -> Iterator[tuple[Inode, bytes]]:
+        for name, inode in sorted(self._names.entries(folder).items()):
+            yield inode, prefix + name
             if self._nodes[inode].is_folder:
-                yield from self._walk(inode, above + name + b"/")
+                yield from self._walk(inode, prefix + name + b"/")
 
-    def durable_files(self) -> list[Durable]:
-        """Every file, sorted by path. A file that is about to be changed has no size, since its future content is not
-        known."""
+    def durable_files(self) -> list[DurableFile]:
+        """Returns all files, sorted by path. A file with unsynced changes has size 0, as its content is unsettled."""
         return sorted(
-            Durable(path, inode, 0 if node.changes else self.store.size(inode), node.settled)
+            DurableFile(path, inode, 0 if node.changes else self.store.size(inode), node.settled)
             for inode, path in self.paths().items()
             if not (node := self._nodes[inode]).is_folder
         )
 
-    def rot(self, inode: Inode, changes: Sequence[Change]) -> None:
-        """Changes durable data, as a failing disk does."""
+    def corrupt(self, inode: Inode, changes: Sequence[Change]) -> None:
+        """Changes durable data in place, as a failing disk does."""
         self.store.apply(inode, changes)
         self.node(inode).size = self.store.size(inode)
 
@@ -281,14 +278,14 @@ class Volume:
         self.node(inode).opened += 1
 
     def closed(self, inode: Inode) -> None:
-        """Silently does nothing for a file that was lost in a power failure."""
+        """Releases a handle, unless a power failure has lost the file."""
         if (node := self._nodes.get(inode)) is not None and node.opened:
             node.opened -= 1
             if not node.opened:
-                self.collect()
+                self.collect_garbage()
 
-    def collect(self) -> None:
-        """Removes inodes that have no name, are not open, and can get no name again."""
+    def collect_garbage(self) -> None:
+        """Removes inodes that are not open, have no name and cannot regain one."""
         while unused := self._unused():
             for inode in unused:
                 if self._nodes.pop(inode).is_folder:
@@ -301,8 +298,8 @@ class Volume:
         return [inode for inode, node in self._nodes.items() if inode not in used and not node.opened]
 
 
-def _words(step: Step, paths: dict[Inode, str]) -> str:
-    """Describes a change of names that was lost."""
+def _describe(step: Step, paths: dict[Inode, str]) -> str:
+    """Describes a lost directory change."""
     gone = [_name(name, paths) for name, inode in step.names if inode is None]
     new = [_name(name, paths) for name, inode in step.names if inode is not None]
     if gone and new:
@@ -312,8 +309,8 @@ def _words(step: Step, paths: dict[Inode, str]) -> str:
 
 def _name(name: tuple[Inode, bytes], paths: dict[Inode, str]) -> str:
     folder, last = name
-    above = f"{paths.get(folder, folder)}/" if folder != ROOT else ""
-    return above + last.decode(errors="replace")
+    prefix = f"{paths.get(folder, folder)}/" if folder != ROOT else ""
+    return prefix + last.decode(errors="replace")
 
 
 def _error(number: int) -> OSError:

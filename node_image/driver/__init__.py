@@ -1,6 +1,5 @@
-"""What must be durable before which message or answer is sent: Raft, storage and replica combined into one node.
-Sans-IO.
+"""Combines Raft, storage and the replica into one sans-IO node, and decides what must be durable before each send.
 
-Read in this order: effects, config, group_commit, tracer, node; wire is independent. (Nothing is imported here: storage
-uses effects too, and node imports storage.)
+Reading order: effects, config, group_commit, tracer, node. `wire` is independent. This file imports nothing, because
+`storage` imports `effects` and `node` imports `storage`.
 """

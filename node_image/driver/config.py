@@ -1,4 +1,4 @@
-"""The settings of a node that matter to the parts without I/O. Times in seconds, sizes in bytes."""
+"""Settings for the sans-IO parts of a node. Times are in seconds, sizes in bytes."""
 
 from __future__ import annotations
 
@@ -12,32 +12,32 @@ from ..storage import SEGMENT_BYTES
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeConfig:
-    """Raises ValueError for values that cannot work."""
+    """Raises ValueError for invalid settings."""
 
     node: str
     peers: frozenset[str]
     """All nodes that this one can reach, including itself."""
     voters: frozenset[str] | None = None
-    """The voters at the very beginning, the same on every node; None: all peers. Later, the log decides."""
+    """The initial voters, which must be the same on every node. Defaults to all peers. The log overrides them."""
     election_timeout_s: float = 0.5
     heartbeat_interval_s: float = 0.1
     clock_drift_bound: float = 0.1
-    """How much the nodes' monotonic clocks may differ in speed, as a fraction: a lease is shorter than an election
-    timeout by that fraction (dissertation 6.4.1)."""
+    """The fraction by which the nodes' monotonic clock rates may differ. A lease is shorter than an election timeout by
+    this fraction (dissertation 6.4.1)."""
     snapshot_every_entries: int = 10_000
-    """A snapshot is made when this many entries have been applied since the last one,"""
+    """A snapshot is taken once this many entries have been applied since the last one."""
     snapshot_every_bytes: int = 64 << 20
-    """or this many bytes of them. Between two snapshots the log grows in memory, even if a node is away."""
+    """A snapshot is also taken once the log has grown by this much, which bounds its memory use."""
     trailing_entries: int = 1000
-    """Entries before a snapshot's end that stay in memory for followers that are slightly behind,"""
+    """The number of compacted entries that stay in memory for slightly lagging followers."""
     trailing_bytes: int = 16 << 20
-    """and how many bytes of them at most."""
+    """The maximum total size of the trailing entries."""
     max_inflight: int = 64
-    """Appends on their way to each follower,"""
+    """The maximum number of unacknowledged appends per follower."""
     max_inflight_bytes: int = 8 << 20
-    """and how many bytes of entries in them."""
+    """The maximum size of unacknowledged entries per follower."""
     max_pending_bytes: int = 64 << 20
-    """Of commands that wait for their answer; further ones are refused."""
+    """The maximum size of commands that await a response. Further commands are rejected."""
     snapshot_chunk_bytes: int = 256 * 1024
     session_ttl_entries: int = 100_000
     segment_bytes: int = SEGMENT_BYTES
@@ -53,7 +53,7 @@ class NodeConfig:
         if min(self.trailing_entries, self.trailing_bytes) < 0:
             raise ValueError("trailing_entries and trailing_bytes must not be negative")
         if self.bug is not None and self.bug not in BUGS:
-            raise ValueError(f"there is no bug {self.bug}; there are {', '.join(BUGS)}")
+            raise ValueError(f"unknown bug {self.bug}; choose from {', '.join(BUGS)}")
         _ = self.raft, self.replica
 
     @property

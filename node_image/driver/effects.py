@@ -1,12 +1,12 @@
-"""Effects: what the node asks of the world, and the inputs by which the world answers.
+"""Effects: the I/O that the node asks its host to perform.
 
-`driver.node.Node` is sans-IO. It receives inputs (a peer's message, a client's line, the time, a finished sync) and
-returns effects. `runtime/` carries them out with sockets and files, the simulator does the same in memory. The order
-within one batch of effects is binding: a `Reply` after a `Write` does not wait for it; anything that must wait is
-returned only after the `Synced` input on which it depends.
+`driver.node.Node` is sans-IO. It receives inputs (a peer message, a client request, the time, a completed sync) and
+returns effects. `runtime/` performs them with sockets and files, and the simulator does so in memory. Effects are
+started in order but do not wait for each other: a `Reply` after a `Write` is sent at once. An effect that depends on
+durability is returned only after the corresponding `Node.synced` call.
 
-Files are few and append-only: a `Write` adds bytes at the end of a file and is volatile until a `Sync` of that file has
-completed. `Replace` (write a whole new file, sync it, rename it over the old, sync the folder) is atomic.
+Files are append-only. A `Write` is volatile until a `Sync` of its file completes. `Replace` is atomic: write a new
+file, sync it, rename it over the old one, and sync the directory.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Sync:
-    """Makes everything written to the file so far durable, then gives the node `Synced(token)`. At most one Sync is
-    under way: later writes share the next one (group commit)."""
+    """Makes all earlier writes to the file durable, then calls `Node.synced(token)`. At most one is in flight, and
+    later writes share the next one (group commit)."""
 
     file: str
     token: int
@@ -34,7 +34,7 @@ class Sync:
 
 @dataclass(frozen=True, slots=True)
 class Truncate:
-    """Cut the file to this size (a torn tail, at recovery only). Durable when it returns."""
+    """Durably truncates a file. Only recovery uses this, to remove a torn tail."""
 
     file: str
     size: int
@@ -42,7 +42,7 @@ class Truncate:
 
 @dataclass(frozen=True, slots=True)
 class Replace:
-    """Atomically put `data` in place of the file, then give the node `Synced(token)`."""
+    """Atomically replaces the file's content with `data`, then calls `Node.synced(token)`."""
 
     file: str
     data: bytes
@@ -56,8 +56,7 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """A message to a peer, delivered at most once, in no guaranteed order. `message` is a raft or replica message; the
-    runtime encodes it with `driver.wire`."""
+    """Sends a Raft or replica message to a peer, at most once and in no guaranteed order."""
 
     peer: str
     message: Any
@@ -65,7 +64,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """An answer to a client's connection; `response` is a JSON-able dict."""
+    """Sends a JSON-serializable response on a client connection."""
 
     connection: int
     response: dict[str, Any]
@@ -73,7 +72,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """One record of trace.jsonl; the runtime adds the clocks."""
+    """Appends a record to trace.jsonl. The runtime adds the timestamps."""
 
     record: dict[str, Any]
 
@@ -83,7 +82,7 @@ Effect = Write | Sync | Truncate | Replace | Remove | Send | Reply | Trace
 
 @dataclass(frozen=True, slots=True)
 class Clocks:
-    """Seconds. `monotonic` drives everything; `wall` is only for the status request (and for one bug)."""
+    """Clock readings in seconds. Timers use `monotonic`; only status requests and injected bugs use `wall`."""
 
     monotonic: float
     wall: float

@@ -1,14 +1,14 @@
-"""Group commit: Raft's output becomes durable in batches, and only then is anything sent that depends on it.
+"""Group commit: makes Raft's output durable in batches, and holds back whatever depends on it until then.
 
-    submit(ready) -> queue -> [one write, one sync in flight] -> settled(): Readys that are durable, in order
+    submit(ready) -> queue -> [one write, one sync in flight] -> take_durable(): the durable Readys, in order
 
-While a sync is in flight, further Readys wait in the queue and share the next one, so the disk limits the number of
-syncs a second, and the load does not. Nothing is written while a sync runs: each batch is written when all earlier ones
-are durable, on which recovery relies (`storage.segment`) and which makes changing to a new segment simple.
+While a sync is in flight, further Readys queue up and share the next one, so the sync rate depends on the disk and not
+on the load. A batch is written only when all earlier ones are durable. Recovery relies on this (`storage.segment`), and
+it keeps segment rotation simple.
 
-Snapshots. One that this node made is replaced independently of the log's syncs; its marker joins the queue when it is
-durable. A received one blocks the queue: nothing after it is written before it is durable, because the log that follows
-it makes no sense without it. At most one snapshot is being stored at a time.
+A local snapshot is stored independently of the log, and its marker is queued once it is durable. A snapshot received
+from the leader blocks the queue until it is durable, because the entries after it are meaningless without it. At most
+one snapshot is being stored at a time.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ class GroupCommit:
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
         self._queue: deque[Ready | Snapshot] = deque()
-        """A Snapshot here was made by this node and is durable: its marker has to be written."""
+        """A Snapshot in the queue is a durable local snapshot whose marker has yet to be written."""
         self._written: deque[Ready] = deque()
-        """In the batch that the next, or the current, sync makes durable."""
+        """The Readys that the current or next sync makes durable."""
         self._settled: deque[Ready] = deque()
         self._token = 0
         self._syncing: int | None = None
@@ -39,37 +39,37 @@ class GroupCommit:
 
     @property
     def busy_with_snapshot(self) -> bool:
-        """Whether a snapshot is being stored, or waits for its turn."""
+        """True while a snapshot is being stored or is queued."""
         return self._replacing is not None or any(isinstance(r, Ready) and r.snapshot for r in self._queue)
 
     @property
     def stored_bytes(self) -> int:
-        """Of all records that were gathered since the start."""
+        """The total size of all records since the node started."""
         return self._storage.stored_bytes
 
     def deadline(self) -> float:
-        """Monotonic seconds by which `flush` must be called: writes that wait for the disk need no timer."""
+        """Returns the monotonic time by which `flush` must be called. Only injected bugs need a timer."""
         return _NEVER
 
     def start(self) -> list[Effect]:
-        """The first batch. Until its sync is done, recovered data may not be durable."""
+        """Writes and syncs the first batch. Recovered data may not be durable until that sync completes."""
         return [self._storage.write(), self._sync()]
 
     def submit(self, ready: Ready) -> None:
         self._queue.append(ready)
 
     def save(self, snapshot: Snapshot) -> list[Effect]:
-        """Makes a snapshot of this node's own durable. Not while `busy_with_snapshot`."""
+        """Stores a local snapshot. Must not be called while `busy_with_snapshot`."""
         assert not self.busy_with_snapshot
         return [self._replace(snapshot)]
 
     def flush(self, now: float) -> list[Effect]:
-        """Writes and syncs whatever waits, as far as its turn has come."""
+        """Writes and syncs the queued items that are not blocked."""
         if self._syncing is not None:
             return []
         effects: list[Effect] = []
-        self._gather()
-        if self._storage.gathered:
+        self._buffer_queued()
+        if self._storage.has_buffered_records:
             effects.append(self._storage.write())
         if self._storage.unsynced:
             effects += self._sync_written(now)
@@ -79,7 +79,7 @@ class GroupCommit:
             effects.append(self._replace(self._queue[0].snapshot))  # type: ignore[union-attr,arg-type]
         return effects
 
-    def _gather(self) -> None:
+    def _buffer_queued(self) -> None:
         while self._queue:
             item = self._queue[0]
             if isinstance(item, Snapshot):
@@ -100,8 +100,8 @@ class GroupCommit:
         return bool(self._queue) and isinstance(self._queue[0], Ready) and self._queue[0].snapshot is not None
 
     def synced(self, token: int) -> tuple[list[Effect], Snapshot | None]:
-        """A Sync or a Replace is done: returns what may be removed, and this node's own snapshot if it is durable now.
-        Tokens of an earlier process must not be passed."""
+        """Handles a completed Sync or Replace of this process. Returns the effects that remove obsolete segments, and
+        the local snapshot that has become durable, if any."""
         if self._replacing is not None and token == self._replacing[0]:
             return [], self._replaced(self._replacing[1])
         assert token == self._syncing
@@ -118,8 +118,8 @@ class GroupCommit:
         self._queue.append(snapshot)
         return snapshot
 
-    def settled(self) -> list[Ready]:
-        """The Readys that have become durable since the last call, in order."""
+    def take_durable(self) -> list[Ready]:
+        """Returns the Readys that have become durable since the last call, in order."""
         done = list(self._settled)
         self._settled.clear()
         return done
@@ -129,7 +129,7 @@ class GroupCommit:
         self._written.clear()
 
     def _sync_written(self, now: float) -> list[Effect]:
-        """`now` is for mistakes."""
+        """Starts a sync. Only injected bugs use `now`."""
         return [self._sync()]
 
     def _sync(self) -> Sync:

@@ -1,16 +1,15 @@
-"""One node: Raft, its storage and its replica, connected by one rule: persist before send.
+"""A node: Raft, its storage and its replica, connected by the rule "persist before send".
 
-Inputs are method calls, each with the clocks; effects are returned. Every input is followed by `settle`, which
-processes Raft's Readys until there are none:
+Inputs are method calls that take the clocks and return effects. Every input is followed by `settle`, which processes
+Raft's Readys until none is left:
 
-    Ready.messages            are sent at once; a leader's appends travel while its own disk works (dissertation 10.2.1)
-    snapshot, committed       are applied at once: what others have made durable needs no sync of ours
-    hard state, entries       go to group commit
-    messages_after_sync       are sent when group commit says that the Ready, and all before it, is durable
+    Ready.messages            sent at once, so a leader replicates while it writes to disk (dissertation 10.2.1)
+    snapshot, committed       applied at once, since a quorum already has them on disk
+    hard state, entries       passed to group commit
+    messages_after_sync       sent once this Ready and all earlier ones are durable
 
-Until the first sync after a start is done the node takes no part: recovered data may exist only in the kernel's memory
-(see `storage.recovery`), but Raft considers all of them durable. Messages that come in those milliseconds are lost, as
-any message may be.
+The node does not participate until its first sync completes: recovered data may exist only in the page cache (see
+`storage.recovery`), but Raft treats it as durable. Messages that arrive in the meantime are dropped.
 """
 
 from __future__ import annotations
@@ -23,8 +22,8 @@ from typing import Any, Final
 from ..raft import Entry, Raft, Ready, Snapshot
 from ..raft.messages import Message
 from ..replica import Replica
-from ..replica.answers import refusal
 from ..replica.messages import ForwardAnswers, ForwardReads, ForwardWrites, ReplicaMessage
+from ..replica.responses import error_response
 from ..storage import SNAPSHOT_FILE, Corrupt, Storage, recover
 from ..variants import variant
 from .config import NodeConfig
@@ -37,10 +36,11 @@ _REPLICA_MESSAGES: Final = (ForwardWrites, ForwardReads, ForwardAnswers)
 
 
 class Node:
-    """Sans-IO. `files` is the content of the node's folder. Raises `storage.Corrupt` if it must not start from that.
+    """A sans-IO node that starts from `files`, its data directory. Raises `storage.Corrupt` if they are damaged.
 
-    Every input takes `more=True` if another one follows at once: its effects are then returned with those of the next,
-    so that requests which came together share one message to each peer and one sync."""
+    Pass `more=True` when another input follows immediately. The effects are then deferred, so that requests that arrive
+    together share one sync and one message to each peer.
+    """
 
     def __init__(self, config: NodeConfig, files: Mapping[str, bytes], rng: random.Random, clocks: Clocks) -> None:
         bugs = config.bugs
@@ -64,7 +64,7 @@ class Node:
             self._tracer.has_snapshot(recovered.snapshot)
         self._snapshot_index = recovered.snapshot.index if recovered.snapshot else 0
         self._snapshot_due_bytes = config.snapshot_every_bytes
-        """The total size of the stored log at which the next snapshot is due."""
+        """The value of `stored_bytes` at which the next snapshot is due."""
         storage = Storage(recovered, segment_bytes=config.segment_bytes)
         self._log = variant(GroupCommit, bugs)(storage)
         self._started = False
@@ -78,13 +78,13 @@ class Node:
 
     @property
     def started(self) -> bool:
-        """Whether it takes part: recovered data are durable."""
+        """True once the recovered data is durable and the node participates in the cluster."""
         return self._started
 
     # Inputs
 
     def start(self, clocks: Clocks) -> list[Effect]:
-        """Call this once, before any other input."""
+        """Starts the node. Call this once, before any other input."""
         self._effects.append(self._tracer.record("start", clocks.monotonic))
         self._effects += self._log.start()
         return self._take_effects()
@@ -92,15 +92,14 @@ class Node:
     def client_line(
         self, connection: int, request: dict[str, Any], clocks: Clocks, *, more: bool = False
     ) -> list[Effect]:
-        """A client's request. `connection` is a number that is never reused."""
+        """Handles a client request. Connection numbers must never be reused."""
         if not self._started:
-            answer = refusal("unavailable", definite=True, detail="the node is starting")
-            return [Reply(connection, {"id": request.get("id"), **answer})]
+            response = error_response("unavailable", definite=True, detail="the node is starting")
+            return [Reply(connection, {"id": request.get("id"), **response})]
         self.replica.request(connection, request, clocks)
         return [] if more else self.settle(clocks)
 
     def client_closed(self, connection: int) -> list[Effect]:
-        """The client has gone."""
         self.replica.closed(connection)
         return []
 
@@ -116,7 +115,7 @@ class Node:
         return [] if more else self.settle(clocks)
 
     def tick(self, clocks: Clocks) -> list[Effect]:
-        """Time has passed; due at `deadline()`, harmless before."""
+        """Fires expired timers. Call this at `deadline()`; calling it earlier is harmless."""
         if not self._started:
             return []
         self.raft.tick(clocks.monotonic, clocks.wall)
@@ -124,7 +123,7 @@ class Node:
         return self.settle(clocks)
 
     def synced(self, token: int, clocks: Clocks) -> list[Effect]:
-        """A Sync or Replace of this node (not of an earlier process) is done."""
+        """Handles a completed Sync or Replace. The token must come from this process, not an earlier one."""
         removals, snapshot = self._log.synced(token)
         self._effects += removals
         if snapshot is not None:
@@ -133,25 +132,25 @@ class Node:
         return self.settle(clocks)
 
     def stop(self, clocks: Clocks) -> list[Effect]:
-        """An orderly end: the last trace record. Nothing else is needed, since a node may be killed at any time."""
+        """Returns the final trace record. No other cleanup is needed, since a node may be killed at any time."""
         return [self._tracer.record("stop", clocks.monotonic)]
 
     def deadline(self) -> float:
-        """Monotonic seconds by which `tick` must be called."""
+        """Returns the monotonic time by which `tick` must be called."""
         if not self._started:
             return _NEVER
         return min(self.raft.deadline(), self.replica.deadline(), self._log.deadline(), self._tracer.deadline())
 
-    # What follows from them
+    # Ready processing
 
     def settle(self, clocks: Clocks) -> list[Effect]:
-        """Carries out everything that Raft has ready."""
+        """Processes all pending Readys and returns the resulting effects."""
         now = clocks.monotonic
         progress = True
         while progress:
-            progress = self._run_ready(now)
+            progress = self._process_ready(now)
             self._effects += self._log.flush(now)
-            for ready in self._log.settled():
+            for ready in self._log.take_durable():
                 progress = True
                 self._effects += [Send(peer, message) for peer, message in ready.messages_after_sync]
                 self.raft.persisted(ready.number)
@@ -163,7 +162,7 @@ class Node:
         effects, self._effects = self._effects, []
         return effects + self.replica.take_effects()
 
-    def _run_ready(self, now: float) -> bool:
+    def _process_ready(self, now: float) -> bool:
         ready = self.raft.ready()
         if ready is None:
             return False
@@ -178,7 +177,7 @@ class Node:
     def _apply(self, ready: Ready, now: float) -> None:
         if ready.snapshot is not None:
             self.replica.restore(ready.snapshot, now)
-            self._has_snapshot(ready.snapshot)
+            self._record_snapshot(ready.snapshot)
         for _, run in groupby(ready.committed, key=_checkpoint):
             self._commit(list(run), now)
         self.replica.reads(ready.reads)
@@ -191,7 +190,7 @@ class Node:
         if entries[-1].index % CHECKPOINT_ENTRIES == 0:
             self._effects.append(self._tracer.record("apply", now))
 
-    def _has_snapshot(self, snapshot: Snapshot) -> None:
+    def _record_snapshot(self, snapshot: Snapshot) -> None:
         self._tracer.has_snapshot(snapshot)
         self._snapshot_index = snapshot.index
         self._snapshot_due_bytes = self._log.stored_bytes + self.config.snapshot_every_bytes
@@ -206,10 +205,10 @@ class Node:
         term = self.raft.term_at(index)
         assert term is not None, "the last applied entry is still in memory"
         snapshot = Snapshot(index, term, self.raft.configuration_at(index), self.replica.snapshot_data())
-        self._has_snapshot(snapshot)
+        self._record_snapshot(snapshot)
         self._effects += self._log.save(snapshot)
 
 
 def _checkpoint(entry: Entry) -> int:
-    """Entries up to and with the same multiple of CHECKPOINT_ENTRIES are applied in one go."""
+    """Groups entries into batches that end at multiples of CHECKPOINT_ENTRIES."""
     return -(-entry.index // CHECKPOINT_ENTRIES)

@@ -1,8 +1,8 @@
-"""Which trace records a node writes, and when (docs/reference/trace-format.md).
+"""Builds trace records and decides when to write them (docs/reference/trace-format.md).
 
-A record at every change of role, term or leader; at every index that is a multiple of CHECKPOINT_ENTRIES when it is
-applied, so that the running hashes of different nodes can be compared at the same indexes; otherwise when more has been
-applied, at most every APPLY_S; and at least every INTERVAL_S.
+A record is written when the role, term or leader changes, and whenever the applied index reaches a multiple of
+CHECKPOINT_ENTRIES, so that running hashes can be compared across nodes. Other progress is recorded at most every
+APPLY_S, and an idle node writes a record every INTERVAL_S.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ class Tracer:
         self._written_at = float("-inf")
         self._written_applied = replica.applied
         self._configuration: Configuration | None = None
-        self._named: dict[str, list[str]] = {}
+        self._member_lists: dict[str, list[str]] = {}
         self._snapshot: dict[str, Any] = {"index": 0, "digest": ""}
 
     def has_snapshot(self, snapshot: Snapshot) -> None:
-        """Its own, or a leader's: it has replaced the last one."""
+        """Records the node's latest snapshot, whether taken locally or received."""
         digest = blake2b(snapshot.data, digest_size=16)
-        digest.update(repr(_names_of(snapshot.configuration)).encode())
+        digest.update(repr(_list_members(snapshot.configuration)).encode())
         self._snapshot = {"index": snapshot.index, "digest": digest.hexdigest()}
 
     def record(self, event: str, now: float) -> Trace:
@@ -56,20 +56,20 @@ class Tracer:
                 "durable_index": raft.durable_index,
                 "snapshot": self._snapshot,
                 **self._members(),
-                "reads": {**raft.reads, **self._replica.unasked},
+                "reads": {**raft.reads, **self._replica.local_reads},
             }
         )
 
     def _members(self) -> dict[str, list[str]]:
-        """Of the configuration in force, which hardly ever changes."""
+        """Returns the active configuration's member lists, cached because they rarely change."""
         configuration = self._raft.configuration
         if configuration is not self._configuration:
             self._configuration = configuration
-            self._named = _names_of(configuration)
-        return self._named
+            self._member_lists = _list_members(configuration)
+        return self._member_lists
 
     def due(self, now: float) -> list[Trace]:
-        """The record that is due by now, if one is."""
+        """Returns the periodic record if one is due."""
         if now < self.deadline():
             return []
         return [self.record("interval" if self._up_to_date else "apply", now)]
@@ -82,7 +82,7 @@ class Tracer:
         return self._written_applied == self._replica.applied
 
 
-def _names_of(configuration: Configuration) -> dict[str, list[str]]:
+def _list_members(configuration: Configuration) -> dict[str, list[str]]:
     return {
         "voters": sorted(configuration.voters),
         "learners": sorted(configuration.learners),

@@ -1,10 +1,9 @@
-"""Messages between nodes as bytes: msgpack, a list of a tag and the message's fields.
+"""The wire format of peer messages: a msgpack list of a tag followed by the message's fields.
 
-Both ends check: `decode` returns a message whose every field has its type, or raises WireError, so the worst that can
-happen to a peer's bytes is that they are refused. Lists are as long as the bytes that contain them, so memory is
-limited by the frame, whose size the transport limits.
+`decode` type-checks every field and raises WireError otherwise, so malformed input can only be rejected. Decoded lists
+are no longer than their encoding, so the transport's frame limit also bounds memory.
 
-AppendEntries is the hot path. Its entries travel as (term, kind, data): the indexes follow from `previous_index`.
+AppendEntries is the hot path. Its entries are sent as (term, kind, data), since `previous_index` implies the indexes.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _T = TypeVar("_T")
 
 
 class WireError(ValueError):
-    """Bytes that are not a message."""
+    """The bytes are not a valid message."""
 
 
 def encode(message: PeerMessage) -> bytes:
@@ -51,11 +50,11 @@ def decode(data: bytes) -> PeerMessage:
 
 
 _MALFORMED: Final = (ValueError, TypeError, KeyError, IndexError, RecursionError, msgpack.UnpackException)
-"""The exceptions of unpacking, destructuring and `_checked`; no other code processes a peer's bytes."""
+"""The exceptions that unpacking, destructuring and type checks can raise."""
 
 
-class _Kind(NamedTuple):
-    """One type of field: how it is packed, and how it is checked."""
+class _FieldType(NamedTuple):
+    """How one type of field is packed and validated."""
 
     pack: Callable[[Any], Any] | None
     check: Callable[[Any], Any]
@@ -115,7 +114,7 @@ def _query(value: Any) -> Query:
         return [kind, *[_str(key) for key in rest]]
     key, element = rest
     if kind != "contains" or type(element) not in (str, int):
-        raise TypeError("expected what a read asks for")
+        raise TypeError("expected a read query")
     return [kind, _str(key), element]
 
 
@@ -125,37 +124,37 @@ def _seconds(value: Any) -> float:
     return float(value)
 
 
-def _answers(value: Any) -> tuple[tuple[int, dict[str, Any]], ...]:
-    return tuple([(_natural(number), _plain_dict(answer)) for number, answer in _list(value)])
+def _responses(value: Any) -> tuple[tuple[int, dict[str, Any]], ...]:
+    return tuple([(_natural(number), _json_object(response)) for number, response in _list(value)])
 
 
-def _plain_dict(value: Any) -> dict[str, Any]:
+def _json_object(value: Any) -> dict[str, Any]:
     if type(value) is not dict:
-        raise TypeError("expected an answer")
-    _require_plain(value)
+        raise TypeError("expected a response")
+    _require_json(value)
     return value
 
 
-def _require_plain(value: Any) -> None:
-    """Any JSON value."""
+def _require_json(value: Any) -> None:
+    """Raises TypeError unless `value` is a JSON value."""
     if type(value) is dict:
         for name, part in value.items():
             _str(name)
-            _require_plain(part)
+            _require_json(part)
     elif type(value) is list:
         for part in value:
-            _require_plain(part)
+            _require_json(part)
     elif value is not None and type(value) not in (str, int, float, bool):
-        raise TypeError(f"expected a plain value, found {type(value).__name__}")
+        raise TypeError(f"expected a JSON value, found {type(value).__name__}")
 
 
-_NATURAL: Final = _Kind(None, _natural)
-_BOOL: Final = _Kind(None, _checked(bool))
-_BYTES: Final = _Kind(None, _bytes)
-_OPTIONAL_INDEX: Final = _Kind(None, _natural_or_none)
-_CONFIGURATION: Final = _Kind(_pack_configuration, _configuration)
+_NATURAL: Final = _FieldType(None, _natural)
+_BOOL: Final = _FieldType(None, _checked(bool))
+_BYTES: Final = _FieldType(None, _bytes)
+_OPTIONAL_INDEX: Final = _FieldType(None, _natural_or_none)
+_CONFIGURATION: Final = _FieldType(_pack_configuration, _configuration)
 
-_TABLE: Final[list[tuple[int, type, dict[str, _Kind]]]] = [
+_TABLE: Final[list[tuple[int, type, dict[str, _FieldType]]]] = [
     (1, raft.RequestPreVote, {"term": _NATURAL, "last_index": _NATURAL, "last_term": _NATURAL}),
     (2, raft.PreVoteResponse, {"term": _NATURAL, "granted": _BOOL}),
     (3, raft.RequestVote, {"term": _NATURAL, "last_index": _NATURAL, "last_term": _NATURAL, "transfer": _BOOL}),
@@ -186,11 +185,11 @@ _TABLE: Final[list[tuple[int, type, dict[str, _Kind]]]] = [
     (12, raft.ReadIndexRequest, {"term": _NATURAL, "request": _NATURAL}),
     (13, raft.ReadIndexResponse, {"term": _NATURAL, "request": _NATURAL, "index": _OPTIONAL_INDEX}),
     (14, raft.TimeoutNow, {"term": _NATURAL}),
-    (20, replica.ForwardWrites, {"writes": _Kind(None, _writes)}),
-    (21, replica.ForwardReads, {"reads": _Kind(None, _reads)}),
-    (22, replica.ForwardAnswers, {"answers": _Kind(None, _answers)}),
+    (20, replica.ForwardWrites, {"writes": _FieldType(None, _writes)}),
+    (21, replica.ForwardReads, {"reads": _FieldType(None, _reads)}),
+    (22, replica.ForwardAnswers, {"answers": _FieldType(None, _responses)}),
 ]
-"""Tag, message, and its fields in the order of the dataclass."""
+"""The tag, class and fields of each message. Fields are in dataclass order."""
 
 _APPEND_ENTRIES: Final = 5
 _Encoder = Callable[[Any], list[Any]]
@@ -199,7 +198,7 @@ _ENCODERS: Final[dict[type, tuple[int, _Encoder]]] = {}
 _DECODERS: Final[dict[int, _Decoder]] = {}
 
 
-def _encoder(kinds: dict[str, _Kind]) -> _Encoder:
+def _encoder(kinds: dict[str, _FieldType]) -> _Encoder:
     packers = [(name, kind.pack) for name, kind in kinds.items()]
 
     def pack(message: Any) -> list[Any]:
@@ -209,13 +208,13 @@ def _encoder(kinds: dict[str, _Kind]) -> _Encoder:
     return pack
 
 
-def _decoder(message: type, kinds: dict[str, _Kind]) -> _Decoder:
+def _decoder(message: type, kinds: dict[str, _FieldType]) -> _Decoder:
     checks = [kind.check for kind in kinds.values()]
     length = len(checks) + 1
 
     def unpack(fields: list[Any]) -> Any:
         if type(fields) is not list or len(fields) != length:
-            raise TypeError(f"{message.__name__} has {length} parts")
+            raise TypeError(f"{message.__name__} must have {length} elements")
         return message(*[check(value) for check, value in zip(checks, fields[1:], strict=True)])
 
     return unpack

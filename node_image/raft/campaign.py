@@ -1,7 +1,7 @@
-"""One attempt to be elected: a pre-vote (dissertation 9.6) or an election (paper 5.2).
+"""One election attempt: a pre-vote (dissertation 9.6) or a real election (paper 5.2).
 
-A pre-vote asks whether an election could be won, without touching anybody's term: a node that was cut off, or whose log
-is behind, disturbs nobody when it comes back.
+A pre-vote asks whether an election could be won without changing any node's term, so a node that was partitioned or
+whose log is behind does not disrupt the cluster when it returns.
 """
 
 from __future__ import annotations
@@ -19,28 +19,27 @@ class Campaign:
         self._state = state
         self._votes = {state.id: True}
 
-    def ask_for_pre_votes(self) -> None:
+    def request_pre_votes(self) -> None:
         state = self._state
         message = RequestPreVote(state.term + 1, state.log.last_index, state.log.last_term)
-        for voter in self._others():
+        for voter in self._other_voters():
             state.send(voter, message)
 
-    def ask_for_votes(self, *, transfer: bool) -> None:
-        """Sent when its own vote is durable."""
+    def request_votes(self, *, transfer: bool) -> None:
+        """Sends the requests once this node's own vote is durable."""
         state = self._state
         message = RequestVote(state.term, state.log.last_index, state.log.last_term, transfer)
-        for voter in self._others():
+        for voter in self._other_voters():
             state.send_when_durable(voter, message)
 
     def count(self, voter: NodeId, granted: bool) -> None:
-        """The first answer of each voter counts."""
+        """Records a vote. Only each voter's first response counts."""
         self._votes.setdefault(voter, granted)
 
     @property
     def result(self) -> VoteResult:
-        """According to the configuration in force, whoever else has voted; its own vote, too, counts only if it is a
-        voter."""
+        """The outcome under the active configuration. Votes of non-voters, even this node's own, do not count."""
         return vote_result(self._state.configuration, self._votes)
 
-    def _others(self) -> list[NodeId]:
+    def _other_voters(self) -> list[NodeId]:
         return [peer for peer in self._state.peers if self._state.configuration.has_voter(peer)]

@@ -1,4 +1,4 @@
-"""The settings of one Raft node. Times in seconds, sizes in bytes."""
+"""The settings of the Raft core. Times are in seconds, sizes in bytes."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ from .types import Configuration, NodeId
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RaftConfig:
-    """Raises ValueError for values that cannot work."""
+    """Raises ValueError for invalid settings."""
 
     node: NodeId
     configuration: Configuration
-    """The voters at the very beginning; a snapshot's configuration takes precedence."""
+    """The initial configuration. A snapshot's configuration takes precedence."""
     election_timeout_s: float = 0.5
-    """T. Elections start after a random time in [T, 2T) without a leader; a leader looks for its quorum every T."""
+    """T. An election starts after a random time in [T, 2T) without a leader. A leader checks its quorum every T."""
     heartbeat_interval_s: float = 0.1
     max_entries_per_message: int = 1024
     max_bytes_per_message: int = 1 << 20
-    """Of entries' data; a single larger entry is still sent, alone."""
+    """The limit on entry data per message. A single larger entry is sent on its own."""
     max_inflight: int = 64
-    """Unanswered AppendEntries for each follower."""
+    """The maximum number of unacknowledged AppendEntries per follower."""
     max_inflight_bytes: int = 8 << 20
-    """Of entries' data in them. The one that passes this limit is the last."""
+    """The limit on unacknowledged entry data per follower. The last message may exceed it."""
     snapshot_chunk_bytes: int = 256 * 1024
     trailing_entries: int = 1000
-    """Entries that stay in memory before a snapshot's end, so that a follower slightly behind needs no snapshot."""
+    """The number of compacted entries kept in memory, so that a slightly lagging follower needs no snapshot."""
     trailing_bytes: int = 16 << 20
-    """The most data in them."""
+    """The maximum total size of the trailing entries."""
     clock_drift_bound: float = 0.1
     """A lease lasts T * (1 - bound), counted from when the confirming round was sent."""
 

@@ -1,8 +1,10 @@
-"""The configuration follows the log (paper, section 6; dissertation 4.1): the latest one in the log is in force from
-the moment it is appended, committed or not, on leaders and followers alike. If the entry is cut, the previous one is in
-force again; after a restart the stored snapshot and log give the same answer.
+"""Tracks the configurations in the log (paper, section 6; dissertation 4.1).
 
-A configuration entry's data is msgpack: [voters, outgoing, learners], names sorted.
+The latest configuration is active from the moment it is appended, committed or not, on leaders and followers alike. If
+its entry is truncated, the previous one becomes active again. A restart derives the same result from the stored
+snapshot and log.
+
+A configuration entry's data is msgpack: [voters, outgoing, learners], each sorted by name.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """Raises ValueError for data that `encode_configuration` does not make."""
+    """Raises ValueError for malformed data."""
     try:
         voters, outgoing, learners = msgpack.unpackb(data)
         return Configuration(_names(voters), _names(outgoing), _names(learners))
@@ -31,13 +33,12 @@ def decode_configuration(data: bytes) -> Configuration:
 
 def _names(value: Any) -> frozenset[str]:
     if type(value) is not list or not all(type(name) is str for name in value):
-        raise TypeError("expected names of nodes")
+        raise TypeError("expected a list of node names")
     return frozenset(value)
 
 
 class Configurations:
-    """Those in the log, oldest first, each with its entry's index; before them the one from a snapshot, or from the
-    very beginning. Indexes increase."""
+    """The initial or snapshot configuration followed by those in the log, each with its index, oldest first."""
 
     __slots__ = ("_history",)
 
@@ -46,38 +47,37 @@ class Configurations:
 
     @property
     def index(self) -> int:
-        """The index of the entry with the configuration in force, which is committed if this index is."""
+        """The log index of the active configuration."""
         return self._history[-1][0]
 
     @property
-    def in_force(self) -> Configuration:
+    def active(self) -> Configuration:
         return self._history[-1][1]
 
     @property
-    def before(self) -> Configuration | None:
-        """The one that is in force again if the latest entry is cut."""
+    def previous(self) -> Configuration | None:
+        """The configuration that becomes active again if the latest one is truncated."""
         return self._history[-2][1] if len(self._history) > 1 else None
 
     def at(self, index: int) -> Configuration:
-        """The one after this entry, which must not be before what `compact` has removed."""
+        """Returns the configuration as of `index`, which must not have been compacted away."""
         return next(configuration for at, configuration in reversed(self._history) if at <= index)
 
     def appended(self, entry: Entry) -> bool:
-        """A configuration entry that is now in the log, perhaps already for a long time. True if its configuration was
-        not in force before."""
+        """Records a configuration entry of the log, which may be a duplicate. Returns True if it is new."""
         if entry.index <= self.index:
             return False
         self._history.append((entry.index, decode_configuration(entry.data)))
         return True
 
-    def cut(self, index: int) -> bool:
-        """Entries from `index` on are gone. True if another configuration is in force."""
+    def truncate(self, index: int) -> bool:
+        """Drops the configurations from `index` on. Returns True if the active one changed."""
         last = self.index
         while len(self._history) > 1 and self.index >= index:
             self._history.pop()
         return self.index < last
 
     def compact(self, index: int) -> None:
-        """A snapshot ends at `index`: nothing before it will be needed."""
+        """Drops the configurations that were superseded at or before a snapshot's `index`."""
         while len(self._history) > 1 and self._history[1][0] <= index:
             del self._history[0]

@@ -1,4 +1,4 @@
-"""What a node does with its leader's messages (paper, figure 2: AppendEntries, receiver; figure 13)."""
+"""Handles the leader's messages on a follower (paper, figure 2: AppendEntries receiver; figure 13)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .messages import (
     InstallSnapshot,
     InstallSnapshotResponse,
 )
-from .snapshots import Assembly
+from .snapshots import SnapshotAssembly
 from .state import State
 from .types import EntryKind, NodeId, Snapshot
 
@@ -25,17 +25,17 @@ class Follower:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._assembly: Assembly | None = None
+        self._assembly: SnapshotAssembly | None = None
 
     def append_entries(self, leader: NodeId, message: AppendEntries) -> None:
         state = self._state
-        match, cut_from = state.log.merge(message.previous_index, message.previous_term, message.entries)
+        match, truncated_from = state.log.merge(message.previous_index, message.previous_term, message.entries)
         if match < 0:
             self._reject(leader, message)
             return
-        if cut_from is not None:
-            state.durability.cut(cut_from)
-            state.configuration_cut(cut_from)
+        if truncated_from is not None:
+            state.durability.truncate(truncated_from)
+            state.configuration_truncated(truncated_from)
         for entry in message.entries:
             if entry.kind is _CONFIGURATION:
                 state.configuration_appended(entry)
@@ -44,27 +44,27 @@ class Follower:
 
     def _reject(self, leader: NodeId, message: AppendEntries) -> None:
         state, previous_index = self._state, message.previous_index
-        hint_index, hint_term = state.log.last_not_above(previous_index, message.previous_term)
-        state.answer(leader, AppendRejected(state.term, previous_index, hint_index, hint_term))
+        hint_index, hint_term = state.log.find_conflict_hint(previous_index, message.previous_term)
+        state.respond(leader, AppendRejected(state.term, previous_index, hint_index, hint_term))
 
     def heartbeat(self, leader: NodeId, message: Heartbeat) -> None:
         state = self._state
         state.log.commit_to(message.commit)
         if message.round:
-            state.answer(leader, HeartbeatResponse(state.term, message.round))
+            state.respond(leader, HeartbeatResponse(state.term, message.round))
 
-    def install_snapshot(self, leader: NodeId, piece: InstallSnapshot) -> None:
+    def install_snapshot(self, leader: NodeId, chunk: InstallSnapshot) -> None:
         state = self._state
-        if piece.index <= state.log.committed:
+        if chunk.index <= state.log.committed:
             self._assembly = None
             state.outbox.accept(leader, AppendAccepted(state.term, state.log.committed))
             return
         assembly = self._assembly
-        if assembly is None or (assembly.term, assembly.index) != (piece.term, piece.index):
-            assembly = self._assembly = Assembly(piece.term, piece.index)
-        snapshot = assembly.add(piece)
+        if assembly is None or (assembly.term, assembly.index) != (chunk.term, chunk.index):
+            assembly = self._assembly = SnapshotAssembly(chunk.term, chunk.index)
+        snapshot = assembly.add(chunk)
         if snapshot is None:
-            state.answer(leader, InstallSnapshotResponse(state.term, piece.index, assembly.offset))
+            state.respond(leader, InstallSnapshotResponse(state.term, chunk.index, assembly.offset))
             return
         self._assembly = None
         self._install(snapshot)
@@ -73,10 +73,10 @@ class Follower:
     def _install(self, snapshot: Snapshot) -> None:
         state = self._state
         if state.log.term(snapshot.index) == snapshot.term:
-            # Figure 13, step 6: the log has it all; only that it is committed is news.
+            # Figure 13, step 6: the log already has these entries, so only the commit index advances.
             state.log.commit_to(snapshot.index)
             return
         state.log.restore(snapshot.index, snapshot.term)
-        state.durability.cut(1)
+        state.durability.truncate(1)
         state.snapshot = state.outbox.snapshot = snapshot
         state.configuration_restored(snapshot.configuration)

@@ -1,8 +1,7 @@
-"""What a node has only while it leads: followers' progress, heartbeat rounds, leases, reads, CheckQuorum, a change of
-the configuration that is in progress, and a transfer of its leadership.
+"""Leader-only state: follower progress, heartbeat rounds, leases, reads, CheckQuorum, membership changes and transfers.
 
-The object is created when an election is won and dropped when leadership is lost. So nothing of an old term survives
-into a new one: no lease, no count of entries, no confirmation.
+The object is created when an election is won and dropped when leadership is lost, so no lease, match index or
+confirmation carries over into a later term.
 """
 
 from __future__ import annotations
@@ -72,20 +71,21 @@ class Leadership:
         log.append([Entry(term, index, EntryKind.COMMAND, item) for index, item in enumerate(data, first)])
         return [(term, index) for index in range(first, first + len(data))]
 
-    def reconfigure(self, wanted: Configuration) -> None:
+    def reconfigure(self, target: Configuration) -> None:
         """Raises ChangeRefused."""
         if self.transfer is not None:
             raise ChangeRefused("transferring")
-        self.membership.begin(wanted, has_committed_in_its_term=self.has_committed_in_its_term)
+        self.membership.begin(target, has_committed_in_its_term=self.has_committed_in_its_term)
 
     def transfer_to(self, node: NodeId) -> None:
-        """To another voter of the configuration in force. Raises ChangeRefused during another transfer."""
+        """Starts a transfer to another voter. Raises ChangeRefused during another transfer."""
         if self.transfer is not None:
             raise ChangeRefused("transferring")
         self.transfer = Transfer(self._state, self.replication, self.rounds, node)
 
     def tick(self) -> bool:
-        """False: no quorum has been heard from for an election timeout; time to step down (dissertation 6.2)."""
+        """Returns False if the leader must step down, having heard from no quorum for an election timeout (dissertation
+        6.2)."""
         now, config = self._state.now, self._state.config
         if self.transfer is not None and now >= self.transfer.deadline:
             self.transfer = None
@@ -105,47 +105,47 @@ class Leadership:
         return True
 
     def hand_over(self) -> None:
-        """A leader that was removed tells the voter with the most of its log to campaign, so that nobody has to wait
-        for an election timeout (dissertation 4.2.2, 3.10)."""
+        """Makes the most up-to-date voter campaign when this leader has been removed, which saves an election timeout
+        (dissertation 4.2.2, 3.10)."""
         progress = self.replication.progress
         voters = [peer for peer in self._state.peers if peer in self._state.configuration.voters and peer in progress]
         if voters:
             self._state.send(max(voters, key=lambda peer: progress[peer].match), TimeoutNow(self._state.term))
 
     def heartbeat(self) -> None:
-        """Sends a round, which includes the waiting reads."""
+        """Sends a heartbeat round and registers the waiting reads with it."""
         state = self._state
         number = self.rounds.begin()
         if self.has_committed_in_its_term:
             self.reads.register(number)
         for follower, progress in self.replication.progress.items():
-            # Not above its match: behind that, its log may hold other entries than those committed here.
+            # Past the match index, the follower's entries may differ from the committed ones.
             commit = min(state.log.committed, progress.match)
             progress.commit_sent = max(progress.commit_sent, commit)
             state.send(follower, Heartbeat(state.term, commit, number))
         if self.rounds.advance():
             self.reads.confirmed(self.rounds.confirmed)
 
-    def heartbeat_answered(self, follower: NodeId, answer: HeartbeatResponse) -> None:
+    def handle_heartbeat_response(self, follower: NodeId, response: HeartbeatResponse) -> None:
         self._heard.add(follower)
         self.replication.heard_from(follower)
-        if self.rounds.echoed(follower, answer.round):
+        if self.rounds.echoed(follower, response.round):
             self.reads.confirmed(self.rounds.confirmed)
 
-    def append_accepted(self, follower: NodeId, answer: AppendAccepted) -> None:
+    def handle_append_accepted(self, follower: NodeId, response: AppendAccepted) -> None:
         self._heard.add(follower)
-        self.replication.accepted(follower, answer)
+        self.replication.accepted(follower, response)
 
-    def append_rejected(self, follower: NodeId, answer: AppendRejected) -> None:
+    def handle_append_rejected(self, follower: NodeId, response: AppendRejected) -> None:
         self._heard.add(follower)
-        self.replication.rejected(follower, answer)
+        self.replication.rejected(follower, response)
 
-    def snapshot_answered(self, follower: NodeId, answer: InstallSnapshotResponse) -> None:
+    def handle_snapshot_response(self, follower: NodeId, response: InstallSnapshotResponse) -> None:
         self._heard.add(follower)
-        self.replication.snapshot_answered(follower, answer)
+        self.replication.handle_snapshot_response(follower, response)
 
-    def read(self, asker: NodeId | None, number: int) -> None:
-        self.reads.add(asker, number)
+    def read(self, requester: NodeId | None, number: int) -> None:
+        self.reads.add(requester, number)
 
     def lease_read(self) -> int | None:
         if self.has_committed_in_its_term and self.rounds.lease_is_valid():
@@ -153,11 +153,11 @@ class Leadership:
         return None
 
     def flush(self) -> None:
-        """Before each Ready: one pass over everything that the inputs since the last one have made possible."""
+        """Acts on all inputs since the last Ready in one pass."""
         self.replication.advance_commit()
         if self.transfer is not None:
             self.transfer.advance()
-        elif self.membership.under_way:
+        elif self.membership.in_progress:
             self.membership.advance()
         if self.reads.waiting and self.rounds.confirmed == self.rounds.last and self.has_committed_in_its_term:
             self.heartbeat()

@@ -1,13 +1,12 @@
-"""Heartbeat rounds: what they confirm, and for how long (dissertation 6.4 and 6.4.1).
+"""Heartbeat rounds, which confirm leadership for reads and grant leases (dissertation 6.4 and 6.4.1).
 
-A round is one heartbeat to every other member, all with the same number. When a quorum has echoed the number, this node
-was the leader at some moment after the round was sent, and reads that waited for it may be answered. It also has a
-lease from the moment when the round was *sent*: every voter of the quorum withholds its vote for an election timeout
-from the moment of receiving it, which is later. The lease is shorter by the bound on clock drift, and if a round comes
-back late, less of it is left.
+A round is one numbered heartbeat to every other member. Once a quorum has echoed the number, this node is known to have
+been the leader after the round was sent, so the reads that waited for it may be served. It also holds a lease counted
+from when the round was *sent*, because each voter withholds its vote for an election timeout from the later moment of
+receipt. The lease is shortened by the clock drift bound, and a late round leaves less of it.
 
-A leader that has told another node to campaign has no lease for the rest of its term, even if the transfer fails: the
-message may arrive at any later time, and the votes that it causes are not withheld (6.4.1).
+A leader that has sent TimeoutNow holds no lease for the rest of its term, even if the transfer fails: the message may
+arrive at any later time, and voters do not withhold the votes that it triggers (6.4.1).
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from .types import NodeId
 
 
 class Rounds:
-    """`confirmed <= last`. Belongs to one term of one leader, and ends with it."""
+    """The heartbeat rounds of one leader's term. Invariant: `confirmed <= last`."""
 
     __slots__ = ("_echoed", "_grants_leases", "_lease_s", "_lease_until", "_sent", "_state", "confirmed", "last")
 
@@ -35,14 +34,14 @@ class Rounds:
         self._grants_leases = True
 
     def begin(self) -> int:
-        """The number for a round of heartbeats that is sent now. Call `advance` for what it confirms by itself."""
+        """Returns the number of a round that is sent now. Call `advance` next, since a sole voter needs no echo."""
         self.last += 1
         self._sent.append((self.last, self._clock()))
         self._echoed[self._state.id] = self.last
         return self.last
 
     def echoed(self, follower: NodeId, number: int) -> bool:
-        """True if this has confirmed a round."""
+        """Records a follower's echo. Returns True if it confirms a round."""
         if number > self.last or number <= self._echoed.get(follower, 0):
             return False
         self._echoed[follower] = number
@@ -56,16 +55,16 @@ class Rounds:
         sent_at = float("-inf")
         while self._sent and self._sent[0][0] <= number:
             sent_at = self._sent.popleft()[1]
-        # A later round never shortens the lease: on a clock that only goes forward this is no choice at all.
+        # A later round never shortens the lease. This matters only on a clock that can go backwards.
         self._lease_until = max(self._lease_until, sent_at + self._lease_s)
         return True
 
     def lease_is_valid(self) -> bool:
-        """At the time of the last input."""
+        """Returns True if the lease was valid at the time of the last input."""
         return self._grants_leases and self._clock() < self._lease_until
 
-    def give_up_leases(self) -> None:
-        """Permanently."""
+    def disable_leases(self) -> None:
+        """Disables leases for the rest of the term."""
         self._grants_leases = False
 
     def _clock(self) -> float:

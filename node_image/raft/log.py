@@ -1,14 +1,13 @@
-"""The replicated log, in memory from a little before the last snapshot on.
+"""The in-memory replicated log, which starts shortly before the end of the last snapshot.
 
-Entries are in one list, entry i at position i - offset - 1, so that everything on the hot path is an index or a slice.
-Invariants:
+Entry i is at list position i - offset - 1, so the hot path needs only indexing and slicing. Invariants:
 
     offset <= applied <= delivered <= committed <= last_index
-    offset < unhanded <= last_index + 1
+    offset < unstable <= last_index + 1
 
-`delivered` is the last entry handed out to be applied, `applied` the last one that the state machine reports as
-applied; entries from `unhanded` on have not been handed out to be stored yet. Terms never decrease along the log, so a
-term can be found by bisection.
+`delivered` is the last entry passed to the state machine, and `applied` the last one that it has reported as applied.
+Entries from `unstable` on have not been passed to storage yet. Terms never decrease along the log, so they can be found
+by bisection.
 """
 
 from __future__ import annotations
@@ -32,16 +31,15 @@ class Log:
         "last_index",
         "offset",
         "offset_term",
-        "unhanded",
+        "unstable",
     )
 
     def __init__(self, offset: int, offset_term: int, entries: Sequence[Entry]) -> None:
-        """A recovered log: the end of a snapshot, and the stored entries after it. Raises ValueError if there is a
-        gap."""
+        """Builds the log from a snapshot's last position and the stored entries. Raises ValueError for a gap."""
         self._reset(offset, offset_term)
         self._entries.extend(entry for entry in entries if entry.index > offset)
         self.last_index = offset + len(self._entries)
-        self.unhanded = self.last_index + 1
+        self.unstable = self.last_index + 1
         if self._entries and (self._entries[0].index, self._entries[-1].index) != (
             offset + 1,
             self.last_index,
@@ -52,27 +50,27 @@ class Log:
         self._entries: list[Entry] = []
         self.offset = self.applied = self.delivered = self.committed = self.last_index = offset
         self.offset_term = offset_term
-        self.unhanded = offset + 1
+        self.unstable = offset + 1
 
     @property
     def last_term(self) -> int:
         return self._entries[-1].term if self._entries else self.offset_term
 
     def term(self, index: int) -> int | None:
-        """None if it is not in the log (any longer, or yet)."""
-        place = index - self.offset - 1
-        if 0 <= place < len(self._entries):
-            return self._entries[place].term
-        return self.offset_term if place == -1 else None
+        """Returns None if the entry has been compacted or does not exist yet."""
+        position = index - self.offset - 1
+        if 0 <= position < len(self._entries):
+            return self._entries[position].term
+        return self.offset_term if position == -1 else None
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Would a voter with this log vote for a candidate with that one? (paper 5.4.1)"""
+        """Returns True if a candidate's log is at least as up to date as this one (paper 5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def slice(self, first: int, max_entries: int, max_bytes: int) -> tuple[tuple[Entry, ...], int]:
-        """Entries from `first` on, within both limits, but at least one; and the size of their data."""
-        place = first - self.offset - 1
-        entries = self._entries[place : place + max_entries]
+        """Returns at least one entry from `first` on, otherwise within both limits, and the size of their data."""
+        position = first - self.offset - 1
+        entries = self._entries[position : position + max_entries]
         size = 0
         for count, entry in enumerate(entries):
             size += len(entry.data)
@@ -81,7 +79,7 @@ class Log:
         return tuple(entries), size
 
     def tail_before(self, end: int, max_entries: int, max_bytes: int) -> int:
-        """The index before the longest run of entries that ends with `end` and is within both limits."""
+        """Returns the index preceding the longest run of entries that ends at `end` and fits both limits."""
         first = max(end - max_entries, self.offset)
         size = 0
         for index in range(end, first, -1):
@@ -91,16 +89,18 @@ class Log:
         return first
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """New entries of a leader, after the last one (leader append-only, paper 5.3)."""
+        """Appends entries after the last one (paper 5.3)."""
         self._entries.extend(entries)
         self.last_index += len(entries)
 
     def merge(self, previous_index: int, previous_term: int, entries: Sequence[Entry]) -> tuple[int, int | None]:
-        """A leader's entries that pass the consistency check at the previous entry (paper, figure 2, AppendEntries,
-        steps 2 to 4). Returns the index up to which the logs now agree, or -1 if the check fails; and the index from
-        which own entries had to be removed, if any."""
+        """Merges a leader's entries if they pass the consistency check (paper, figure 2, AppendEntries, steps 2 to 4).
+
+        Returns the index up to which the logs now match, or -1 if the check fails, and the index from which local
+        entries were truncated, if any.
+        """
         if previous_index < self.committed:
-            # What is committed here is the same there; only what lies beyond is news.
+            # Committed entries are known to match, so skip them.
             entries = entries[self.committed - previous_index :]
             previous_index = self.committed
         elif self.term(previous_index) != previous_term:
@@ -115,30 +115,30 @@ class Log:
             term = self.term(entry.index)
             if term != entry.term:
                 if term is not None:
-                    self._cut(entry.index)
+                    self._truncate(entry.index)
                 self.append(entries[count:])
                 return entry.index if term is not None else None
         return None
 
-    def _cut(self, index: int) -> None:
-        assert index > self.committed, "a committed entry is never cut"
+    def _truncate(self, index: int) -> None:
+        assert index > self.committed, "a committed entry is never truncated"
         del self._entries[index - self.offset - 1 :]
         self.last_index = index - 1
-        self.unhanded = min(self.unhanded, index)
+        self.unstable = min(self.unstable, index)
 
-    def last_not_above(self, index: int, term: int) -> tuple[int, int]:
-        """Index and term of the last entry at or before `index` whose term is at most `term`. If all remaining entries
-        are above it: (offset - 1, 0)."""
+    def find_conflict_hint(self, index: int, term: int) -> tuple[int, int]:
+        """Returns the index and term of the last entry at or before `index` whose term is at most `term`, or (offset -
+        1, 0) if there is none."""
         end = min(index, self.last_index) - self.offset
-        place = bisect_right(self._entries, term, hi=max(end, 0), key=_term_of)
-        if place:
-            return self.offset + place, self._entries[place - 1].term
+        position = bisect_right(self._entries, term, hi=max(end, 0), key=_term_of)
+        if position:
+            return self.offset + position, self._entries[position - 1].term
         if end >= 0 and self.offset_term <= term:
             return self.offset, self.offset_term
         return max(min(index, self.offset - 1), 0), 0
 
     def commit_to(self, index: int) -> None:
-        """Clamped to the log; never goes back."""
+        """Advances the commit index, at most to the end of the log. It never decreases."""
         index = min(index, self.last_index)
         if index > self.committed:
             self.committed = index
@@ -149,24 +149,24 @@ class Log:
         self.applied = index
 
     def take_committed(self) -> tuple[Entry, ...]:
-        """Entries that were committed since the last call."""
+        """Returns the entries committed since the last call."""
         if self.delivered == self.committed:
             return ()
         entries = self._entries[self.delivered - self.offset : self.committed - self.offset]
         self.delivered = self.committed
         return tuple(entries)
 
-    def take_unhanded(self) -> tuple[Entry, ...]:
-        """Entries that were appended since the last call and must be stored."""
-        if self.unhanded > self.last_index:
+    def take_unstable(self) -> tuple[Entry, ...]:
+        """Returns the entries appended since the last call, which must be stored."""
+        if self.unstable > self.last_index:
             return ()
-        entries = self._entries[self.unhanded - self.offset - 1 :]
-        self.unhanded = self.last_index + 1
+        entries = self._entries[self.unstable - self.offset - 1 :]
+        self.unstable = self.last_index + 1
         return tuple(entries)
 
     def compact(self, index: int) -> None:
-        """Forget the entries up to and with `index`, which must be applied and handed out to be stored."""
-        index = min(index, self.unhanded - 1)
+        """Discards entries up to and including `index`, but none that has not been passed to storage."""
+        index = min(index, self.unstable - 1)
         if index <= self.offset:
             return
         assert index <= self.applied
@@ -175,5 +175,5 @@ class Log:
         self.offset = index
 
     def restore(self, index: int, term: int) -> None:
-        """Forget everything: a snapshot that ends at this entry has replaced it (paper 7)."""
+        """Discards the whole log in favor of a snapshot that ends at this position (paper 7)."""
         self._reset(index, term)

@@ -1,17 +1,17 @@
-"""Changes of the configuration, as the leader makes them: joint consensus (paper, section 6; dissertation 4.3).
+"""The leader's side of membership changes by joint consensus (paper, section 6; dissertation 4.3).
 
     C_old  --(new voters join as learners, and catch up: 4.2.1)-->  C_old + learners
            --(entry C_old,new: decisions need a majority of both)-->  C_old,new
            --(when that is committed: entry C_new)-->  C_new
            --(when that is committed)--> done; a leader that is not in it steps down (4.2.2)
 
-A change that does not affect the voters (learners come or go) is one entry, since it moves no majority. There is one
-change at a time: none begins before the current one is done, nor before the leader has committed an entry of its term,
-because until then it does not know whether the last configuration in its log will remain. A leader that finds
-C_old,new, or an uncommitted configuration, in its log when it is elected completes that change.
+A change that only adds or removes learners takes one entry, since it affects no majority. Changes happen one at a time,
+and not before the leader has committed an entry of its term: until then it cannot know whether the last configuration
+in its log will survive. A new leader that finds C_old,new or an uncommitted configuration in its log completes that
+change.
 
-Each rule has one place: the next configuration is in `entering` and `leaving`, `advance` appends it, and `begin`
-refuses changes.
+`begin` accepts or rejects a change, `enter_joint` and `leave_joint` compute the next configuration, and `advance`
+appends it.
 """
 
 from __future__ import annotations
@@ -25,84 +25,83 @@ from .types import Configuration, Entry, EntryKind
 
 
 class ChangeRefused(Exception):
-    """Nothing was proposed. `str(error)` is a word for the reason."""
+    """Nothing was proposed. `str(error)` is the error code for the client."""
 
 
-def entering(current: Configuration, wanted: Configuration) -> Configuration:
-    """C_old,new; if no voter changes, already C_new."""
-    if wanted.voters == current.voters:
-        return wanted
-    return Configuration(wanted.voters, current.voters, wanted.learners)
+def enter_joint(current: Configuration, target: Configuration) -> Configuration:
+    """Returns C_old,new, or C_new directly if the voters do not change."""
+    if target.voters == current.voters:
+        return target
+    return Configuration(target.voters, current.voters, target.learners)
 
 
-def leaving(joint: Configuration) -> Configuration:
-    """C_new"""
+def leave_joint(joint: Configuration) -> Configuration:
+    """Returns C_new."""
     return Configuration(joint.voters, frozenset(), joint.learners)
 
 
 class Membership:
-    """The current change, if there is one; belongs to one term of one leader."""
+    """Drives the membership changes of one leader's term."""
 
-    __slots__ = ("_catch_up", "_replication", "_state", "_wanted", "under_way")
+    __slots__ = ("_catch_up", "_replication", "_state", "_target", "in_progress")
 
     def __init__(self, state: State, replication: Replication) -> None:
         self._state = state
         self._replication = replication
-        self._wanted: Configuration | None = None
-        """For a change whose new voters are catching up."""
+        self._target: Configuration | None = None
+        """The requested configuration, while its new voters are catching up."""
         self._catch_up: CatchUp | None = None
-        self.under_way = True
-        """Until `advance` finds that the last configuration in the log is committed, and none follows it. A leader that
-        is not a member of that one remains busy with it until it steps down."""
+        self.in_progress = True
+        """True until `advance` finds the latest configuration committed and final. It stays true for a leader that is
+        not a voter in that configuration, until the leader steps down."""
 
     @property
     def removes_leader(self) -> bool:
-        """The configuration in force is committed, handed out to be applied, and this node has no vote in it: its work
-        is done (dissertation 4.2.2)."""
+        """True once a configuration without this voter is committed and delivered, so it must step down (dissertation
+        4.2.2)."""
         state = self._state
         return not state.is_voter and state.configurations.index <= state.log.delivered
 
-    def begin(self, wanted: Configuration, *, has_committed_in_its_term: bool) -> None:
+    def begin(self, target: Configuration, *, has_committed_in_its_term: bool) -> None:
         """Raises ChangeRefused."""
         if not has_committed_in_its_term:
             raise ChangeRefused("not-ready")
-        if self.under_way:
+        if self.in_progress:
             raise ChangeRefused("change-under-way")
-        self.under_way = True
+        self.in_progress = True
         current = self._state.configuration
-        incoming = wanted.voters - current.voters
+        incoming = target.voters - current.voters
         if not incoming:
-            self._append(entering(current, wanted))
+            self._append(enter_joint(current, target))
             return
-        self._wanted = wanted
+        self._target = target
         if not incoming <= current.learners:
             self._append(Configuration(current.voters, frozenset(), current.learners | incoming))
         self._catch_up = CatchUp(self._state, self._replication, incoming)
 
     def advance(self) -> None:
-        """The next step, given what is committed and who has caught up."""
+        """Takes the next step of the change, if the last one is committed and the new voters have caught up."""
         state = self._state
         if state.configurations.index > state.log.committed:
             return
         if state.configuration.is_joint:
-            self._append(leaving(state.configuration))
-        elif self._wanted is None:
-            self.under_way = not state.is_voter
+            self._append(leave_joint(state.configuration))
+        elif self._target is None:
+            self.in_progress = not state.is_voter
         elif self._catch_up is not None and self._catch_up.is_done():
-            wanted, self._wanted, self._catch_up = self._wanted, None, None
-            self._append(entering(state.configuration, wanted))
+            target, self._target, self._catch_up = self._target, None, None
+            self._append(enter_joint(state.configuration, target))
 
     def heartbeat_interval_passed(self) -> None:
-        """Removed nodes have learned of it by now, if they can; a change whose new voters do not catch up is given
-        up."""
+        """Stops replicating to removed nodes, and abandons a change whose new voters fail to catch up."""
         if self._state.configurations.index <= self._state.log.committed:
             self._replication.forget_removed()
         if self._catch_up is not None and self._catch_up.has_failed():
-            self._wanted = self._catch_up = None
+            self._target = self._catch_up = None
             self._state.outbox.notices.append(Notice.CHANGE_ABANDONED)
 
     def _append(self, configuration: Configuration) -> None:
-        """In force from now on."""
+        """Appends a configuration, which takes effect immediately."""
         state = self._state
         data = encode_configuration(configuration)
         entry = Entry(state.term, state.log.last_index + 1, EntryKind.CONFIGURATION, data)

@@ -1,9 +1,8 @@
-"""The messages between Raft nodes: the RPCs of the paper as one-way messages.
+"""The messages between Raft nodes: the paper's RPCs as one-way messages.
 
-Every message carries its sender's term. The answer to each request is defined next to it. Answers identify what they
-answer (a match index, a heartbeat round, a chunk's offset, a request's number), so loss, duplication and reordering
-need no sequence numbers in the transport. Messages are never changed after they are created: one object is sent to many
-peers.
+Every message carries its sender's term. Responses identify their request by content (a match index, heartbeat round,
+chunk offset or request number), so the transport needs no sequence numbers to tolerate loss, duplication and
+reordering. Messages are immutable, because one object is sent to many peers.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from .types import Configuration, Entry
 
 @dataclass(frozen=True, slots=True)
 class RequestPreVote:
-    """Would you vote for me in `term`, the term after mine? (dissertation 9.6). Nobody's term changes."""
+    """Asks for a hypothetical vote in `term`, the sender's next one. No node's term changes (dissertation 9.6)."""
 
     term: int
     last_index: int
@@ -24,7 +23,7 @@ class RequestPreVote:
 
 @dataclass(frozen=True, slots=True)
 class PreVoteResponse:
-    """`term` is the requested term if granted, otherwise the answering node's own."""
+    """`term` is the requested term if granted, otherwise the responder's own."""
 
     term: int
     granted: bool
@@ -32,8 +31,8 @@ class PreVoteResponse:
 
 @dataclass(frozen=True, slots=True)
 class RequestVote:
-    """Paper, figure 2: RequestVote RPC. The candidate is the sender. `transfer`: the leader has told it to campaign, so
-    the voters need not wait until they miss that leader (dissertation 4.2.3, last paragraph)."""
+    """The RequestVote RPC (paper, figure 2). `transfer` means that the leader requested this election, so voters need
+    not wait for the leader to time out (dissertation 4.2.3, last paragraph)."""
 
     term: int
     last_index: int
@@ -61,7 +60,7 @@ class AppendEntries:
 
 @dataclass(frozen=True, slots=True)
 class AppendAccepted:
-    """The sender's durable log equals the leader's up to and with `match`."""
+    """The sender's durable log matches the leader's up to and including `match`."""
 
     term: int
     match: int
@@ -69,9 +68,11 @@ class AppendAccepted:
 
 @dataclass(frozen=True, slots=True)
 class AppendRejected:
-    """The sender has no entry of the previous term at `previous_index`. The hint is the last place where the logs may
-    still agree: the sender's last entry at or before `previous_index` whose term is not above the requested one (paper
-    5.3, the last paragraphs: one round trip for each conflicting term, not for each entry)."""
+    """The consistency check at `previous_index` failed.
+
+    The hint is the last position where the logs may still match: the sender's last entry at or before `previous_index`
+    whose term is at most the requested one. This takes one round trip per conflicting term, not per entry (paper 5.3).
+    """
 
     term: int
     previous_index: int
@@ -81,9 +82,11 @@ class AppendRejected:
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """An empty AppendEntries that checks nothing. `commit` is at most the index up to which the leader knows the
-    receiver to match. `round` is echoed, which confirms leadership for reads and leases; round 0 requires no answer and
-    only carries the commit index."""
+    """An AppendEntries without entries or consistency check, so `commit` never exceeds the receiver's match index.
+
+    The receiver echoes `round`, which confirms leadership for reads and leases. Round 0 only carries the commit index
+    and needs no response.
+    """
 
     term: int
     commit: int
@@ -100,8 +103,8 @@ class HeartbeatResponse:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshot:
-    """One piece of a snapshot (paper, figure 13): bytes [offset, offset + len(data)) of the state that ends at entry
-    (`index`, `snapshot_term`); `done` marks the last piece."""
+    """The chunk at `offset` of the snapshot that ends at (`index`, `snapshot_term`). `done` marks the last chunk
+    (paper, figure 13)."""
 
     term: int
     index: int
@@ -114,8 +117,8 @@ class InstallSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshotResponse:
-    """`offset`: how many bytes of the snapshot that ends at `index` the sender has, so where to continue. The last
-    piece is answered by AppendAccepted instead, when the snapshot is durable."""
+    """Reports in `offset` how many bytes of the snapshot at `index` have arrived. The last chunk is acknowledged with
+    AppendAccepted instead, once the snapshot is durable."""
 
     term: int
     index: int
@@ -124,15 +127,15 @@ class InstallSnapshotResponse:
 
 @dataclass(frozen=True, slots=True)
 class TimeoutNow:
-    """The leader hands over: campaign at once, as if the election timer had run out (dissertation 3.10)."""
+    """Makes the target of a leadership transfer campaign immediately (dissertation 3.10)."""
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexRequest:
-    """A follower asks its leader for an index at which it is safe to read (dissertation 6.4). `request` is the
-    follower's own number for a batch of reads, never used twice, even after restarts."""
+    """Asks the leader for an index at which it is safe to read (dissertation 6.4). `request` identifies a batch of the
+    follower's reads and is never reused, even across restarts."""
 
     term: int
     request: int
@@ -140,7 +143,7 @@ class ReadIndexRequest:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexResponse:
-    """`index` is None when the receiver could not confirm that it leads."""
+    """`index` is None if the sender could not confirm its leadership."""
 
     term: int
     request: int

@@ -1,16 +1,16 @@
-"""What a leader knows about one follower's log, and how much it sends without waiting for answers.
+"""The leader's view of one follower's log, and flow control for that follower.
 
-    PROBE      it is not known where the logs agree: one message at a time
-    REPLICATE  it is known: messages are sent ahead of their answers, up to a limit of messages and bytes
-    SNAPSHOT   the follower's next entry has been compacted away: pieces of a snapshot, one at a time
+    PROBE      the match point is unknown: one message at a time
+    REPLICATE  the match point is known: messages are pipelined, up to a limit on messages and bytes
+    SNAPSHOT   the follower's next entry has been compacted: snapshot chunks, one at a time
 
-    PROBE -> REPLICATE          an append was accepted
-    REPLICATE -> PROBE          an append was rejected (something before it was lost)
+    PROBE -> REPLICATE            an append was accepted
+    REPLICATE -> PROBE            an append was rejected, because an earlier one was lost
     PROBE, REPLICATE -> SNAPSHOT  the entry before the next one is no longer in the log
-    SNAPSHOT -> REPLICATE       the follower has it all, or its log reaches the leader's first entry
+    SNAPSHOT -> REPLICATE         the follower has the snapshot, or its log reaches the leader's first entry
 
-A loss is noticed when the next append is rejected or, if nothing follows, by the heartbeat timer: a follower that
-answers heartbeats, but has answered nothing else since the last one, is sent something again.
+A lost message is detected when the next append is rejected, or else by the heartbeat timer: the leader retransmits to a
+follower that responds to heartbeats but has acknowledged nothing since the last one.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ class Flow(Enum):
 
 
 class Progress:
-    """Invariant: match < next. Up to `match`, the logs are known to be equal and durable there."""
+    """Invariant: match < next. The follower's log is durable and matches the leader's up to `match`."""
 
     __slots__ = (
         "commit_sent",
         "flow",
         "inflight",
         "inflight_bytes",
+        "made_progress",
         "match",
-        "moved",
         "next",
         "offset",
         "probing",
@@ -49,16 +49,16 @@ class Progress:
         self.next = next_index
         self.flow = Flow.PROBE
         self.probing = False
-        """PROBE: a message is on its way."""
+        """In PROBE, true while a message is in flight."""
         self.inflight: deque[tuple[int, int]] = deque()
-        """REPLICATE: the last index of each unanswered message, and its bytes."""
+        """In REPLICATE, the last index and size of each unacknowledged message."""
         self.inflight_bytes = 0
         self.snapshot: Snapshot | None = None
-        """SNAPSHOT: the one being sent, even if the leader has a newer one by now."""
+        """In SNAPSHOT, the snapshot being sent, even if the leader has a newer one."""
         self.offset = 0
-        """SNAPSHOT: how many bytes the follower has; the piece from there is on its way."""
+        """In SNAPSHOT, the number of bytes that the follower has. The next chunk is in flight."""
         self.commit_sent = 0
-        self.moved = False
+        self.made_progress = False
         self.stalled = False
 
     def can_send(self, max_inflight: int, max_bytes: int) -> bool:
@@ -67,7 +67,7 @@ class Progress:
         return self.flow is Flow.PROBE and not self.probing
 
     def sent(self, last: int, size: int) -> None:
-        """An append of `size` bytes that ends at `last` was sent."""
+        """Records an append of `size` bytes that ends at index `last`."""
         if self.flow is Flow.PROBE:
             self.probing = True
         else:
@@ -76,30 +76,29 @@ class Progress:
             self.inflight_bytes += size
 
     def accepted(self, match: int, log_offset: int) -> None:
-        self.moved = True
+        self.made_progress = True
         if match > self.match:
             self.match = match
             self.next = max(self.next, match + 1)
         inflight = self.inflight
         while inflight and inflight[0][0] <= match:
             self.inflight_bytes -= inflight.popleft()[1]
-        if self.flow is Flow.PROBE or (self.flow is Flow.SNAPSHOT and self._is_through(log_offset)):
+        if self.flow is Flow.PROBE or (self.flow is Flow.SNAPSHOT and self._snapshot_is_done(log_offset)):
             self._replicate()
 
-    def _is_through(self, log_offset: int) -> bool:
-        """The snapshot has arrived, or is no longer needed. The log may have been compacted further meanwhile: then the
-        next snapshot is sent."""
+    def _snapshot_is_done(self, log_offset: int) -> bool:
+        """Returns True if the snapshot has arrived or is no longer needed. If the log was compacted further in the
+        meantime, another snapshot follows."""
         assert self.snapshot is not None
         return self.match >= min(self.snapshot.index, log_offset)
 
     def rejected(self, previous_index: int, agreed: int) -> bool:
-        """The check at `previous_index` failed; at most the entries up to `agreed` are equal. False: this was already
-        known."""
+        """Handles a rejected append, given that the logs match at most up to `agreed`. Returns False if stale."""
         if self.flow is Flow.SNAPSHOT or not self.match < previous_index < self.next:
             return False
         if self.flow is Flow.PROBE and previous_index != self.next - 1:
             return False
-        self.moved = True
+        self.made_progress = True
         self.probe_from(max(min(previous_index, agreed + 1), self.match + 1))
         return True
 
@@ -126,11 +125,11 @@ class Progress:
         self.inflight_bytes = 0
 
     def heartbeat_interval_passed(self) -> None:
-        self.stalled = not self.moved and self._waits
-        self.moved = False
+        self.stalled = not self.made_progress and self._awaits_response
+        self.made_progress = False
 
     @property
-    def _waits(self) -> bool:
+    def _awaits_response(self) -> bool:
         if self.flow is Flow.REPLICATE:
             return self.next > self.match + 1
         return self.flow is Flow.SNAPSHOT or self.probing

@@ -1,5 +1,7 @@
-"""Majorities. A configuration has one set of voters, or two while it changes (paper, section 6); every decision needs a
-majority of each. An empty set agrees with everything.
+"""Majority calculations.
+
+A configuration has one set of voters, or two during a change (paper, section 6). Every decision needs a majority of
+each non-empty set.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ class VoteResult(Enum):
 
 
 def agreed_index(configuration: Configuration, indexes: Mapping[NodeId, int]) -> int:
-    """The highest number that a quorum has reached; a voter without a number counts as 0."""
+    """Returns the highest index that a quorum has reached. A missing voter counts as 0."""
     index = _majority_index(configuration.voters, indexes)
     if configuration.outgoing:
         return min(index, _majority_index(configuration.outgoing, indexes))
@@ -29,7 +31,7 @@ def has_quorum(configuration: Configuration, nodes: Container[NodeId]) -> bool:
 
 
 def vote_result(configuration: Configuration, votes: Mapping[NodeId, bool]) -> VoteResult:
-    """LOST as soon as no further vote can win it."""
+    """Returns LOST as soon as the outstanding votes cannot win the election."""
     if has_quorum(configuration, {node for node, granted in votes.items() if granted}):
         return VoteResult.WON
     refused = {node for node, granted in votes.items() if not granted}

@@ -1,4 +1,4 @@
-"""One Raft node: roles, terms, and which message goes where.
+"""A Raft node: role transitions, terms and message dispatch.
 
     FOLLOWER ---- no leader for a random time in [T, 2T) ----> PRE_CANDIDATE
     PRE_CANDIDATE ---- a quorum would vote for it ----> CANDIDATE (of the next term)
@@ -7,12 +7,11 @@
     FOLLOWER ---- its leader hands over (TimeoutNow) ----> CANDIDATE
     LEADER ---- no quorum heard from for T (CheckQuorum); a committed configuration without it ----> FOLLOWER
 
-The work is done by independent parts: `Follower` (a leader's messages), `Campaign` (votes), `Leadership` (replication,
-rounds and leases, reads, membership, transfer), over one `State`. This module decides between them.
+Independent parts share one `State`: `Follower` (the leader's messages), `Campaign` (elections) and `Leadership`
+(replication, leases, reads, membership, transfer). This module dispatches between them.
 
-Nothing here does I/O or looks at a clock. Inputs change the state at once; whatever must leave the node because of them
-is collected and handed out by `ready`, so any number of inputs can share one Ready, one sync and one message to each
-peer.
+Nothing here does I/O or reads a clock. Inputs change the state immediately, while their outputs accumulate until
+`ready` is called, so any number of inputs can share one Ready, one sync and one message to each peer.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ from .messages import (
 )
 from .quorum import VoteResult
 from .reads import ForwardedReads
-from .ready import Confirmed, ReadState, Ready
+from .ready import ConfirmedBy, ReadState, Ready
 from .state import State
 from .types import Configuration, Entry, HardState, NodeId, Role, Snapshot
 
@@ -56,19 +55,19 @@ _FROM_A_LEADER: Final[dict[type, Callable[[Follower, NodeId, Any], None]]] = {
     InstallSnapshot: Follower.install_snapshot,
 }
 _TO_A_LEADER: Final[dict[type, Callable[[Leadership, NodeId, Any], None]]] = {
-    AppendAccepted: Leadership.append_accepted,
-    AppendRejected: Leadership.append_rejected,
-    HeartbeatResponse: Leadership.heartbeat_answered,
-    InstallSnapshotResponse: Leadership.snapshot_answered,
+    AppendAccepted: Leadership.handle_append_accepted,
+    AppendRejected: Leadership.handle_append_rejected,
+    HeartbeatResponse: Leadership.handle_heartbeat_response,
+    InstallSnapshotResponse: Leadership.handle_snapshot_response,
 }
 _NEVER: Final = float("inf")
 _VOTE_REQUESTS: Final = (RequestVote, RequestPreVote)
-_OF_ANY_TERM: Final = (RequestPreVote, ReadIndexRequest, ReadIndexResponse)
-"""Messages that deserve an answer, or are correct, even if the sender's term is an old one."""
+_TERM_INDEPENDENT: Final = (RequestPreVote, ReadIndexRequest, ReadIndexResponse)
+"""Messages that are handled even if the sender's term is stale."""
 
 
 class NotLeader(Exception):
-    """Nothing was proposed. `leader`: the one this node knows, if any."""
+    """Nothing was proposed. `leader` is the leader known to this node, if any."""
 
     def __init__(self, leader: NodeId | None) -> None:
         super().__init__(f"not the leader; the leader is {leader or 'not known'}")
@@ -114,7 +113,7 @@ class Raft:
         self._seen: tuple[Role, int, NodeId | None] = (Role.FOLLOWER, hard_state.term, None)
         self._seen_hard_state = (hard_state.term, hard_state.vote)
 
-    # What can be read at any time. `commit` and what depends on it move in `ready`.
+    # Read-only state. A leader's `commit` advances in `ready`.
 
     @property
     def id(self) -> NodeId:
@@ -147,7 +146,7 @@ class Raft:
 
     @property
     def first_index(self) -> int:
-        """Of the entries still in memory; `last_index + 1` if there is none."""
+        """The index of the first entry in memory, or `last_index + 1` if there is none."""
         return self._state.log.offset + 1
 
     @property
@@ -156,26 +155,26 @@ class Raft:
 
     @property
     def durable_index(self) -> int:
-        """The entries up to there are on this node's disk."""
+        """The index up to which the log is on this node's disk."""
         return self._state.durability.index
 
     @property
-    def reads(self) -> Mapping[Confirmed, int]:
-        """How many got an index since the start, by what stands behind it; a leader counts those of others too."""
+    def reads(self) -> Mapping[ConfirmedBy, int]:
+        """The number of reads that got an index, by how it was confirmed. A leader also counts its followers' reads."""
         return self._state.reads
 
     @property
     def configuration(self) -> Configuration:
-        """The one in force: the latest in the log, committed or not."""
+        """The active configuration: the latest in the log, committed or not."""
         return self._state.configuration
 
     @property
     def is_changing(self) -> bool:
-        """The configuration in force is not known to be committed, or is joint."""
+        """True if the active configuration is joint or not known to be committed."""
         return self._state.configuration.is_joint or self._state.configurations.index > self._state.log.committed
 
     def configuration_at(self, index: int) -> Configuration:
-        """The one after the entry at `index`, which must not be before the latest snapshot's end."""
+        """Returns the configuration as of `index`, which must not precede the latest snapshot."""
         return self._state.configurations.at(index)
 
     @property
@@ -184,11 +183,11 @@ class Raft:
 
     @property
     def snapshot(self) -> Snapshot | None:
-        """The latest, made here or received."""
+        """The latest snapshot, whether taken locally or received."""
         return self._state.snapshot
 
     def term_at(self, index: int) -> int | None:
-        """None if the entry is compacted away, or not there yet."""
+        """Returns None if the entry has been compacted or does not exist yet."""
         return self._state.log.term(index)
 
     def last_entries(self, count: int) -> Sequence[Entry]:
@@ -200,7 +199,7 @@ class Raft:
     def receive(self, sender: NodeId, message: Message, now: float, wall: float = 0.0) -> None:
         self._state.now, self._state.wall = now, wall
         kind = type(message)
-        if not self._settle_term(sender, kind, message):
+        if not self._check_term(sender, kind, message):
             return
         if (from_leader := self._from_a_leader.get(kind)) is not None:
             if self._follow(sender):
@@ -209,10 +208,10 @@ class Raft:
             if self._leadership is not None:
                 to_leader(self._leadership, sender, message)
         else:
-            _OTHERS[kind](self, sender, message)
+            _OTHER_HANDLERS[kind](self, sender, message)
 
     def tick(self, now: float, wall: float = 0.0) -> None:
-        """Time has passed; due at `deadline()`, harmless before."""
+        """Fires expired timers. Call this at `deadline()`; calling it earlier is harmless."""
         state = self._state
         state.now, state.wall = now, wall
         if self._leadership is not None:
@@ -222,16 +221,18 @@ class Raft:
             self._start_pre_vote()
 
     def deadline(self) -> float:
-        """When `tick` is due next; never, for a node that does not campaign."""
+        """Returns when `tick` is next due, or infinity for a node that does not campaign."""
         if self._leadership is not None:
             return self._leadership.deadline
         state = self._state
         return state.election_due if state.is_voter or state.may_campaign else _NEVER
 
     def propose(self, data: Sequence[bytes], now: float) -> list[tuple[int, int]]:
-        """Appends commands to the leader's log; returns the (term, index) of each. It is committed if and only if the
-        entry that is applied at that index has that term. Raises NotLeader, and ChangeRefused("transferring") while
-        another node is taking over (dissertation 3.10)."""
+        """Appends commands to the leader's log and returns the (term, index) of each.
+
+        A command is committed if and only if the entry applied at its index has its term. Raises NotLeader, or
+        ChangeRefused("transferring") during a leadership transfer (dissertation 3.10).
+        """
         self._state.now = now
         if self._leadership is None:
             raise NotLeader(self._state.leader)
@@ -240,21 +241,24 @@ class Raft:
         return self._leadership.propose(data)
 
     def reconfigure(self, voters: Iterable[NodeId], learners: Iterable[NodeId], now: float) -> None:
-        """Begins a change to these voters and learners. It is done when an entry with exactly that configuration is
-        applied; CHANGE_ABANDONED in a Ready's `notices` says that this leader has given it up. Raises NotLeader;
-        ChangeRefused: nothing was begun; ValueError for an invalid configuration."""
+        """Starts a membership change. Raises NotLeader, ChangeRefused, or ValueError for an invalid configuration.
+
+        The change completes when an entry with exactly this configuration is applied. If the leader abandons it, a
+        Ready reports CHANGE_ABANDONED.
+        """
         self._state.now = now
         if self._leadership is None:
             raise NotLeader(self._state.leader)
-        wanted = Configuration(frozenset(voters), frozenset(), frozenset(learners))
-        if not wanted.voters or wanted.voters & wanted.learners:
-            raise ValueError("a configuration needs at least one voter, and nobody is a voter and a learner")
-        self._leadership.reconfigure(wanted)
+        target = Configuration(frozenset(voters), frozenset(), frozenset(learners))
+        if not target.voters or target.voters & target.learners:
+            raise ValueError("a configuration needs at least one voter, and no node may be both voter and learner")
+        self._leadership.reconfigure(target)
 
     def transfer_leadership(self, to: NodeId, now: float) -> None:
-        """Begins to hand over to another voter. It is done when that one leads; TRANSFER_ABANDONED in a Ready's
-        `notices` says that this node remains the leader. Raises NotLeader, ChangeRefused, ValueError for a node that is
-        not another voter."""
+        """Starts a leadership transfer. Raises NotLeader, ChangeRefused, or ValueError unless `to` is another voter.
+
+        The transfer completes when `to` becomes leader. If this leader abandons it, a Ready reports TRANSFER_ABANDONED.
+        """
         state = self._state
         state.now = now
         if self._leadership is None:
@@ -264,7 +268,7 @@ class Raft:
         self._leadership.transfer_to(to)
 
     def read_index(self, context: int, now: float) -> None:
-        """Asks for an index at which a linearizable read may be answered; the outcome comes in a Ready's `reads`."""
+        """Requests an index at which a linearizable read may be served. The outcome arrives in a Ready's `reads`."""
         state = self._state
         state.now = now
         if self._leadership is not None:
@@ -275,30 +279,31 @@ class Raft:
             state.outbox.reads.append(ReadState(context, None))
 
     def lease_read(self, now: float, wall: float = 0.0) -> int | None:
-        """The index at which a read may be answered immediately, if this node holds a valid lease. `now` must have been
-        read after the read arrived."""
+        """Returns the index at which a read may be served immediately, or None without a valid lease. `now` must have
+        been sampled after the read arrived."""
         self._state.now, self._state.wall = now, wall
         return self._leadership.lease_read() if self._leadership is not None else None
 
     def persisted(self, number: int) -> None:
-        """What the Readys up to `number` store is durable. More may be ready now."""
+        """Reports that the Readys up to `number` are durable, which may produce another Ready."""
         self._state.durability.persisted(number)
         if self._leadership is not None:
             self._leadership.replication.own_entries_are_durable()
         elif self._campaign is not None:
-            self._decide()
+            self._tally_votes()
 
     def applied(self, index: int) -> None:
-        """The state machine has applied the entries up to `index`. Raises ValueError for what it never got."""
+        """Reports that the entries up to `index` are applied. Raises ValueError if they were never delivered."""
         self._state.log.applied_to(index)
 
     def compact(self, snapshot: Snapshot) -> None:
-        """The state machine made a snapshot: forgets the entries that it covers, except a few for followers that are
-        slightly behind; others get the snapshot. A snapshot that is older than the latest is ignored. Raises ValueError
-        if it reaches beyond what is applied."""
+        """Discards the entries that a local snapshot covers, except a few for slightly lagging followers.
+
+        A snapshot older than the latest is ignored. Raises ValueError if it is past the applied index.
+        """
         state = self._state
         if snapshot.index > state.log.applied:
-            raise ValueError(f"snapshot at {snapshot.index} is beyond what is applied ({state.log.applied})")
+            raise ValueError(f"snapshot at {snapshot.index} is past the applied index ({state.log.applied})")
         if state.snapshot is not None and snapshot.index <= state.snapshot.index:
             return
         state.snapshot = snapshot
@@ -309,18 +314,18 @@ class Raft:
     # Output
 
     def ready(self) -> Ready | None:
-        """What has to happen because of the inputs since the last call; None if nothing."""
+        """Returns the outputs that have accumulated since the last call, or None if there are none."""
         leadership = self._leadership
         if leadership is None:
             self._forwarded.flush()
-        elif leadership.membership.under_way and leadership.membership.removes_leader:
+        elif leadership.membership.in_progress and leadership.membership.removes_leader:
             leadership.hand_over()
             self._become_follower(self._state.term)
         else:
             leadership.flush()
         state, outbox = self._state, self._state.outbox
         hard_state = self._changed_hard_state()
-        entries = state.log.take_unhanded()
+        entries = state.log.take_unstable()
         committed = state.log.take_committed()
         changed = self._has_changed()
         stores = bool(entries or hard_state or outbox.snapshot)
@@ -330,7 +335,7 @@ class Raft:
             return None
         self._number += 1
         if stores:
-            state.durability.handed_out(self._number, state.log.last_index, hard_state is not None)
+            state.durability.issued(self._number, state.log.last_index, hard_state is not None)
         ready = Ready(
             self._number,
             hard_state,
@@ -362,13 +367,12 @@ class Raft:
 
     # Terms and roles
 
-    def _settle_term(self, sender: NodeId, kind: type, message: Message) -> bool:
-        """Paper 5.1: a higher term makes anybody a follower, messages of lower terms are refused. False: the message
-        needs no further processing."""
+    def _check_term(self, sender: NodeId, kind: type, message: Message) -> bool:
+        """Steps down for a higher term and rejects a lower one (paper 5.1). Returns False to drop the message."""
         term = self._state.term
-        if kind in _VOTE_REQUESTS and message.term >= term and self._votes_are_barred(message):
+        if kind in _VOTE_REQUESTS and message.term >= term and self._withholds_votes(message):
             return False
-        if message.term == term or kind in _OF_ANY_TERM:
+        if message.term == term or kind in _TERM_INDEPENDENT:
             if message.term > term and kind is not RequestPreVote:
                 self._become_follower(message.term)
             return True
@@ -376,30 +380,32 @@ class Raft:
             if not (isinstance(message, PreVoteResponse) and message.granted):
                 self._become_follower(message.term)
             return True
-        self._answer_old_term(sender, kind)
+        self._reject_stale_term(sender, kind)
         return False
 
-    def _votes_are_barred(self, request: Message) -> bool:
-        """A node with a live leader takes no part in elections (dissertation 4.2.3, 6.4.1), so a lease holds, and a
-        node that returns from a partition, or was removed, disturbs nobody. The exception: that leader itself wants the
-        election."""
+    def _withholds_votes(self, request: Message) -> bool:
+        """Returns True while this node has a live leader, unless that leader requested the election.
+
+        This keeps leases safe, and stops rejoining or removed nodes from disrupting the cluster (dissertation 4.2.3,
+        6.4.1).
+        """
         if isinstance(request, RequestVote) and request.transfer:
             return False
-        return self._leadership is not None or self._state.now < self._state.votes_barred_until
+        return self._leadership is not None or self._state.now < self._state.votes_withheld_until
 
-    def _answer_old_term(self, sender: NodeId, kind: type) -> None:
-        """Informs the sender about the newer term. Otherwise a leader that a node of a higher term cannot follow would
-        exclude that node forever."""
+    def _reject_stale_term(self, sender: NodeId, kind: type) -> None:
+        """Reports the newer term to the sender. Otherwise a node with a higher term than its leader would be excluded
+        forever."""
         state = self._state
         if kind in _FROM_A_LEADER:
-            state.answer(sender, HeartbeatResponse(state.term, 0))
+            state.respond(sender, HeartbeatResponse(state.term, 0))
         elif kind is RequestVote:
-            state.answer(sender, VoteResponse(state.term, False))
+            state.respond(sender, VoteResponse(state.term, False))
 
     def _follow(self, leader: NodeId) -> bool:
-        """A message from the leader of this term."""
+        """Accepts the sender as this term's leader. Returns False if this node is the leader itself."""
         if self._leadership is not None:
-            # A second leader of one term: only if somebody voted twice, having lost the first vote.
+            # Two leaders in one term, which is possible only if a voter lost its vote and voted again.
             return False
         if self._campaign is not None:
             self._become_follower(self._state.term)
@@ -426,8 +432,8 @@ class Raft:
         self._forwarded.fail()
         state.reset_election_timer()
         self._campaign = variant(Campaign, state.bugs)(state)
-        self._campaign.ask_for_pre_votes()
-        self._decide()
+        self._campaign.request_pre_votes()
+        self._tally_votes()
 
     def _start_election(self, *, transfer: bool = False) -> None:
         state = self._state
@@ -435,8 +441,8 @@ class Raft:
         state.enter_term(state.term + 1, state.id)
         state.reset_election_timer()
         self._campaign = variant(Campaign, state.bugs)(state)
-        self._campaign.ask_for_votes(transfer=transfer)
-        self._decide()
+        self._campaign.request_votes(transfer=transfer)
+        self._tally_votes()
 
     def _become_leader(self) -> None:
         self._campaign = None
@@ -444,7 +450,7 @@ class Raft:
         self._state.leader = self._state.id
         self._leadership = variant(Leadership, self._state.bugs)(self._state)
 
-    def _decide(self) -> None:
+    def _tally_votes(self) -> None:
         assert self._campaign is not None
         result = self._campaign.result
         if result is VoteResult.LOST:
@@ -452,23 +458,23 @@ class Raft:
         elif result is VoteResult.WON and self._state.role is Role.PRE_CANDIDATE:
             self._start_election()
         elif result is VoteResult.WON and self._state.durability.hard_state_is_durable:
-            # Where it is the only voter, its own vote is all that it needs, and may not be durable yet: a node that
-            # forgot it in a crash would lead the same term twice, with other entries at the same places.
+            # A sole voter wins before its vote is durable. If it lost that vote in a crash, it would lead the same
+            # term twice, with different entries at the same indexes.
             self._become_leader()
 
     # Votes
 
-    def _pre_vote_requested(self, candidate: NodeId, request: RequestPreVote) -> None:
+    def _handle_pre_vote_request(self, candidate: NodeId, request: RequestPreVote) -> None:
         state = self._state
         granted = request.term > state.term and state.log.is_up_to_date(request.last_index, request.last_term)
-        state.answer(candidate, PreVoteResponse(request.term if granted else state.term, granted))
+        state.respond(candidate, PreVoteResponse(request.term if granted else state.term, granted))
 
-    def _told_to_campaign(self, leader: NodeId, message: TimeoutNow) -> None:
-        """Without a pre-vote, which the others would refuse while they hear from their leader (dissertation 3.10)."""
+    def _handle_timeout_now(self, leader: NodeId, message: TimeoutNow) -> None:
+        """Campaigns without a pre-vote, which voters would reject while they have a leader (dissertation 3.10)."""
         if self._leadership is None and self._state.may_campaign:
             self._start_election(transfer=True)
 
-    def _vote_requested(self, candidate: NodeId, request: RequestVote) -> None:
+    def _handle_vote_request(self, candidate: NodeId, request: RequestVote) -> None:
         state = self._state
         granted = self._grants_vote(candidate, request)
         if granted:
@@ -483,38 +489,38 @@ class Raft:
             return state.vote == candidate
         return state.log.is_up_to_date(request.last_index, request.last_term)
 
-    def _pre_vote_answered(self, voter: NodeId, answer: PreVoteResponse) -> None:
-        asked_now = not answer.granted or answer.term == self._state.term + 1
-        if self._state.role is Role.PRE_CANDIDATE and asked_now:
-            self._count(voter, answer.granted)
+    def _handle_pre_vote_response(self, voter: NodeId, response: PreVoteResponse) -> None:
+        is_current = not response.granted or response.term == self._state.term + 1
+        if self._state.role is Role.PRE_CANDIDATE and is_current:
+            self._count(voter, response.granted)
 
-    def _vote_answered(self, voter: NodeId, answer: VoteResponse) -> None:
+    def _handle_vote_response(self, voter: NodeId, response: VoteResponse) -> None:
         if self._state.role is Role.CANDIDATE:
-            self._count(voter, answer.granted)
+            self._count(voter, response.granted)
 
     def _count(self, voter: NodeId, granted: bool) -> None:
         assert self._campaign is not None
         self._campaign.count(voter, granted)
-        self._decide()
+        self._tally_votes()
 
-    # Followers' reads
+    # Follower reads
 
-    def _read_index_requested(self, follower: NodeId, request: ReadIndexRequest) -> None:
+    def _handle_read_index_request(self, follower: NodeId, request: ReadIndexRequest) -> None:
         if self._leadership is not None:
             self._leadership.read(follower, request.request)
         else:
-            self._state.answer(follower, ReadIndexResponse(self._state.term, request.request, None))
+            self._state.respond(follower, ReadIndexResponse(self._state.term, request.request, None))
 
-    def _read_index_answered(self, leader: NodeId, answer: ReadIndexResponse) -> None:
-        self._forwarded.answered(answer.request, answer.index)
+    def _handle_read_index_response(self, leader: NodeId, response: ReadIndexResponse) -> None:
+        self._forwarded.handle_response(response.request, response.index)
 
 
-_OTHERS: Final[dict[type, Callable[[Raft, NodeId, Any], None]]] = {
-    RequestPreVote: Raft._pre_vote_requested,
-    PreVoteResponse: Raft._pre_vote_answered,
-    RequestVote: Raft._vote_requested,
-    VoteResponse: Raft._vote_answered,
-    TimeoutNow: Raft._told_to_campaign,
-    ReadIndexRequest: Raft._read_index_requested,
-    ReadIndexResponse: Raft._read_index_answered,
+_OTHER_HANDLERS: Final[dict[type, Callable[[Raft, NodeId, Any], None]]] = {
+    RequestPreVote: Raft._handle_pre_vote_request,
+    PreVoteResponse: Raft._handle_pre_vote_response,
+    RequestVote: Raft._handle_vote_request,
+    VoteResponse: Raft._handle_vote_response,
+    TimeoutNow: Raft._handle_timeout_now,
+    ReadIndexRequest: Raft._handle_read_index_request,
+    ReadIndexResponse: Raft._handle_read_index_response,
 }

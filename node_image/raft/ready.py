@@ -1,4 +1,4 @@
-"""What Raft hands out: everything that has to happen because of the inputs since the last time."""
+"""Raft's output: the work that the inputs since the last Ready have caused."""
 
 from __future__ import annotations
 
@@ -9,52 +9,52 @@ from .messages import Message
 from .types import Entry, HardState, NodeId, Snapshot
 
 
-class Confirmed(StrEnum):
-    """What stands behind a read's index. Traces count reads by it (docs/reference/trace-format.md)."""
+class ConfirmedBy(StrEnum):
+    """How a read's index was confirmed. Traces count reads by this (docs/reference/trace-format.md)."""
 
     ROUND = "round"
-    """A quorum has answered a round of heartbeats that was sent after the read had come."""
+    """A quorum acknowledged a heartbeat round that was sent after the read arrived."""
     LEADER = "leader"
-    """The leader was asked for it."""
+    """The index came from the leader."""
     NOTHING = "nothing"
-    """Only a node with a bug does that."""
+    """The index was not confirmed, which only happens with an injected bug."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadState:
-    """The outcome of one `read_index`: the state at `index`, or later, answers the read. None: it could not be
-    confirmed, so the read certainly failed. Reads without any outcome must time out."""
+    """The outcome of a `read_index` call: the read may be served at `index` or later, or has definitely failed if
+    `index` is None. The caller must time out reads that get no outcome."""
 
     context: int
     index: int | None
 
 
 class Notice(Enum):
-    """What a leader has given up while it continues to lead."""
+    """An operation that a leader has abandoned while remaining the leader."""
 
-    CHANGE_ABANDONED = "the new voters do not catch up; they stay learners"
-    TRANSFER_ABANDONED = "the node that was to lead has not been elected within an election timeout"
+    CHANGE_ABANDONED = "the new voters did not catch up and remain learners"
+    TRANSFER_ABANDONED = "the transfer target was not elected within an election timeout"
 
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """To be carried out in this order: store `snapshot`, then `hard_state` and `entries`; send `messages` at once, and
-    `messages_after_sync` when what this Ready and all earlier ones store is durable (then also call
-    `Raft.persisted(number)`). `committed` may be applied at once, after `snapshot` has replaced the state."""
+    """A batch of work, to be done in this order: store `snapshot`, then `hard_state` and `entries`; send `messages` at
+    once; once this Ready and all earlier ones are durable, send `messages_after_sync` and call
+    `Raft.persisted(number)`. `committed` may be applied at once, after restoring `snapshot`."""
 
     number: int
     """Increases from one Ready to the next."""
     hard_state: HardState | None
     """None if it has not changed."""
     entries: tuple[Entry, ...]
-    """To append. If the first one's index is not above the last stored one, the stored log is cut from there first."""
+    """Entries to append. They replace any stored entries from the first one's index on."""
     snapshot: Snapshot | None
-    """Completely received: replaces the stored log and the state."""
+    """A snapshot from the leader, which replaces the stored log and the state machine."""
     messages: tuple[tuple[NodeId, Message], ...]
     messages_after_sync: tuple[tuple[NodeId, Message], ...]
     committed: tuple[Entry, ...]
-    """Newly committed, contiguous, to be applied in order, each handed out once."""
+    """Newly committed entries to apply in order. Each is delivered once."""
     reads: tuple[ReadState, ...]
     changed: bool
-    """Role, term or leader differs from the last Ready."""
+    """True if the role, term or leader differs from the last Ready."""
     notices: tuple[Notice, ...] = ()

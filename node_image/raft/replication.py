@@ -1,8 +1,7 @@
 """The leader's side of log replication (paper 5.3) and of commitment (5.4.2).
 
-Inputs only note what they change. `flush`, once for each Ready, sends every follower what is new for it: however many
-proposals and answers came in since the last time, each follower gets them in one message, and followers at the same
-position get the same message object.
+Inputs only update state. `flush` runs once per Ready and sends each follower everything new in one message, however
+many proposals and responses have arrived. Followers at the same position share the same message object.
 """
 
 from __future__ import annotations
@@ -34,8 +33,11 @@ class Replication:
         self._built_bytes: dict[int, int] = {}
 
     def configuration_changed(self) -> None:
-        """New members are probed with the entry that names them, the last one. Removed members still get everything, so
-        that they learn of their removal, until `forget_removed`; the configuration in force decides who counts."""
+        """Starts probing new members at the last entry, which is the one that adds them.
+
+        Removed members keep receiving entries until `forget_removed`, so that they learn of their removal. They no
+        longer count toward the quorum.
+        """
         for peer in self._state.peers:
             if peer not in self.progress:
                 self.progress[peer] = Progress(self._state.log.last_index)
@@ -50,46 +52,46 @@ class Replication:
         self._matches[self._state.id] = self._state.durability.index
         self._match_changed = True
 
-    def accepted(self, follower: NodeId, answer: AppendAccepted) -> None:
+    def accepted(self, follower: NodeId, response: AppendAccepted) -> None:
         progress = self.progress.get(follower)
         if progress is None:
             return
-        progress.accepted(min(answer.match, self._state.log.last_index), self._state.log.offset)
+        progress.accepted(min(response.match, self._state.log.last_index), self._state.log.offset)
         self._matches[follower] = progress.match
         self._match_changed = True
 
-    def rejected(self, follower: NodeId, answer: AppendRejected) -> None:
+    def rejected(self, follower: NodeId, response: AppendRejected) -> None:
         progress = self.progress.get(follower)
         if progress is not None:
-            agreed, _ = self._state.log.last_not_above(answer.hint_index, answer.hint_term)
-            progress.rejected(answer.previous_index, agreed)
+            agreed, _ = self._state.log.find_conflict_hint(response.hint_index, response.hint_term)
+            progress.rejected(response.previous_index, agreed)
 
-    def snapshot_answered(self, follower: NodeId, answer: InstallSnapshotResponse) -> None:
-        """Continues from the follower's position, even backwards, if it has lost what it had."""
+    def handle_snapshot_response(self, follower: NodeId, response: InstallSnapshotResponse) -> None:
+        """Resumes from the follower's offset, which may have moved backwards after a restart."""
         progress = self.progress.get(follower)
-        if progress is None or progress.snapshot is None or progress.snapshot.index != answer.index:
+        if progress is None or progress.snapshot is None or progress.snapshot.index != response.index:
             return
-        if answer.offset != progress.offset:
-            progress.moved = True
-            progress.offset = answer.offset
-            self._send_piece(follower, progress)
+        if response.offset != progress.offset:
+            progress.made_progress = True
+            progress.offset = response.offset
+            self._send_chunk(follower, progress)
 
     def heartbeat_interval_passed(self) -> None:
         for progress in self.progress.values():
             progress.heartbeat_interval_passed()
 
     def heard_from(self, follower: NodeId) -> None:
-        """The follower is reachable: if it has not answered what it was sent, it is sent something again."""
+        """Retransmits to a follower that is reachable but has not acknowledged what it was sent."""
         progress = self.progress.get(follower)
         if progress is None or not progress.stalled:
             return
         progress.stalled = False
         if progress.flow is Flow.SNAPSHOT:
-            self._send_piece(follower, progress)
+            self._send_chunk(follower, progress)
         elif progress.flow is Flow.PROBE:
             progress.probing = False
         else:
-            self._ask_how_far(follower, progress)
+            self._send_empty_append(follower, progress)
 
     def advance_commit(self) -> None:
         """Only entries of the current term are committed by counting; earlier ones are committed with them (paper
@@ -127,7 +129,7 @@ class Replication:
         self._state.send(follower, message)
 
     def _append_from(self, first: int) -> AppendEntries | None:
-        """None: the entry before it is compacted away."""
+        """Builds the append that starts at `first`. Returns None if the preceding entry has been compacted."""
         built = self._built.get(first)
         if built is not None:
             return built
@@ -142,8 +144,8 @@ class Replication:
         self._built[first] = message
         return message
 
-    def _ask_how_far(self, follower: NodeId, progress: Progress) -> None:
-        """An empty append after everything that was sent: it is accepted if everything arrived, otherwise rejected."""
+    def _send_empty_append(self, follower: NodeId, progress: Progress) -> None:
+        """Sends an empty append after the last one sent, which is accepted only if everything arrived."""
         state = self._state
         previous_term = state.log.term(progress.next - 1)
         if previous_term is None:
@@ -154,11 +156,11 @@ class Replication:
 
     def _start_snapshot(self, follower: NodeId, progress: Progress) -> None:
         snapshot = self._state.snapshot
-        assert snapshot is not None, "a log is compacted only under a snapshot"
+        assert snapshot is not None, "a compacted log always has a snapshot"
         progress.install(snapshot)
-        self._send_piece(follower, progress)
+        self._send_chunk(follower, progress)
 
-    def _send_piece(self, follower: NodeId, progress: Progress) -> None:
+    def _send_chunk(self, follower: NodeId, progress: Progress) -> None:
         snapshot, state = progress.snapshot, self._state
         assert snapshot is not None
         end = progress.offset + state.config.snapshot_chunk_bytes

@@ -1,5 +1,7 @@
-"""A follower receives a snapshot in pieces (paper 7, figure 13). Nothing is stored before the last piece has come.
-Every answer says how much has arrived, and the sender continues from there, whatever was lost.
+"""Reassembles a snapshot from its chunks on a follower (paper 7, figure 13).
+
+Nothing is stored until the last chunk arrives. Every response reports how much has arrived, and the leader resumes from
+there.
 """
 
 from __future__ import annotations
@@ -8,8 +10,8 @@ from .messages import InstallSnapshot
 from .types import Snapshot
 
 
-class Assembly:
-    """The pieces so far of one snapshot of one leader: another leader's bytes for the same index may differ."""
+class SnapshotAssembly:
+    """The chunks received so far of one snapshot in one term. Another leader's bytes for the same index may differ."""
 
     __slots__ = ("_data", "index", "term")
 
@@ -22,11 +24,11 @@ class Assembly:
     def offset(self) -> int:
         return len(self._data)
 
-    def add(self, piece: InstallSnapshot) -> Snapshot | None:
-        """The snapshot, if this was the missing piece. A piece for another offset changes nothing."""
-        if piece.offset != len(self._data):
+    def add(self, chunk: InstallSnapshot) -> Snapshot | None:
+        """Adds a chunk and returns the snapshot if it is complete. A chunk at an unexpected offset is ignored."""
+        if chunk.offset != len(self._data):
             return None
-        self._data += piece.data
-        if not piece.done:
+        self._data += chunk.data
+        if not chunk.done:
             return None
-        return Snapshot(piece.index, piece.snapshot_term, piece.configuration, bytes(self._data))
+        return Snapshot(chunk.index, chunk.snapshot_term, chunk.configuration, bytes(self._data))

@@ -1,4 +1,4 @@
-"""What a node has in every role: its term and vote, its log, the known leader, and everything that waits to be sent."""
+"""The state that all roles share: term, vote, log, known leader and outgoing messages."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from .configurations import Configurations
 from .durability import Durability
 from .log import Log
 from .messages import AppendAccepted, Message
-from .ready import Confirmed, Notice, ReadState
+from .ready import ConfirmedBy, Notice, ReadState
 from .types import Configuration, Entry, EntryKind, HardState, NodeId, Role, Snapshot
 
 
 class Outbox:
-    """What the next Ready will contain besides entries."""
+    """The contents of the next Ready, apart from entries."""
 
     __slots__ = ("after_sync", "at_once", "notices", "reads", "snapshot")
 
@@ -35,15 +35,15 @@ class Outbox:
             self.notices.clear()
         self.snapshot = None
 
-    def accept(self, leader: NodeId, answer: AppendAccepted) -> None:
-        """A later acceptance includes what an earlier one says, so one for each Ready is enough."""
+    def accept(self, leader: NodeId, response: AppendAccepted) -> None:
+        """Queues an acknowledgement. A later one implies the earlier ones, so they are merged within a Ready."""
         if self.after_sync:
             to, earlier = self.after_sync[-1]
-            if to == leader and type(earlier) is AppendAccepted and earlier.term == answer.term:
-                if answer.match > earlier.match:
-                    self.after_sync[-1] = (leader, answer)
+            if to == leader and type(earlier) is AppendAccepted and earlier.term == response.term:
+                if response.match > earlier.match:
+                    self.after_sync[-1] = (leader, response)
                 return
-        self.after_sync.append((leader, answer))
+        self.after_sync.append((leader, response))
 
 
 class State:
@@ -67,7 +67,7 @@ class State:
         "snapshot",
         "term",
         "vote",
-        "votes_barred_until",
+        "votes_withheld_until",
         "wall",
     )
 
@@ -90,26 +90,26 @@ class State:
         self.snapshot = snapshot
         offset, offset_term = (snapshot.index, snapshot.term) if snapshot is not None else (0, 0)
         self.log = variant(Log, bugs)(offset, offset_term, entries)
-        self._follow_snapshot(snapshot.configuration if snapshot is not None else config.configuration)
+        self._reset_configurations(snapshot.configuration if snapshot is not None else config.configuration)
         for entry in entries:
             if entry.kind is EntryKind.CONFIGURATION:
                 self.configuration_appended(entry)
-        self._recall(hard_state)
+        self._restore_hard_state(hard_state)
         self.durability = Durability(self.log.last_index)
         self.outbox = variant(Outbox, bugs)()
-        self.reads: dict[Confirmed, int] = {}
-        """How many got an index since the start, by what stands behind it."""
+        self.reads: dict[ConfirmedBy, int] = {}
+        """The number of reads that got an index, by how it was confirmed."""
         self.now = now
-        """The time of the last input, so never later than whatever is sent in answer to it."""
+        """The time of the last input, which is never later than the messages that it causes."""
         self.wall = 0.0
-        self.votes_barred_until = now + config.election_timeout_s if hard_state.term else now
-        """No votes while a leader may hold a lease that this node has confirmed (dissertation 4.2.3, 6.4.1). After a
-        restart nobody remembers whether it did."""
+        self.votes_withheld_until = now + config.election_timeout_s if hard_state.term else now
+        """No votes are granted while a leader may hold a lease that this node confirmed (dissertation 4.2.3, 6.4.1). A
+        restarted node must assume that it confirmed one."""
         self.election_due = now
         self.reset_election_timer()
 
-    def _recall(self, hard_state: HardState) -> None:
-        """Promises from before a restart remain valid after it (paper, figure 2: persistent state)."""
+    def _restore_hard_state(self, hard_state: HardState) -> None:
+        """Restores the term and vote, which stay binding across restarts (paper, figure 2: persistent state)."""
         self.term, self.vote = hard_state.term, hard_state.vote
 
     @property
@@ -118,21 +118,23 @@ class State:
 
     @property
     def may_campaign(self) -> bool:
-        """True for a voter, and also for one that a configuration removes which is not known to be committed: without
-        it there may be nobody whose log is long enough to be elected. It does not count its own vote (dissertation
-        4.2.2)."""
+        """True for a voter, and for a former voter whose removal is not known to be committed.
+
+        The latter may be the only node whose log can win an election. It does not count its own vote (dissertation
+        4.2.2).
+        """
         if self.is_voter:
             return True
-        before = self.configurations.before
-        return before is not None and before.has_voter(self.id) and self.configurations.index > self.log.committed
+        previous = self.configurations.previous
+        return previous is not None and previous.has_voter(self.id) and self.configurations.index > self.log.committed
 
     def reset_election_timer(self) -> None:
-        """To a random time in [T, 2T) from now (paper 5.2)."""
+        """Sets the timer to a random time in [T, 2T) from now (paper 5.2)."""
         self.election_due = self.now + self.config.election_timeout_s * (1 + self.rng.random())
 
     def heard_from_leader(self, leader: NodeId) -> None:
         self.leader = leader
-        self.votes_barred_until = self.now + self.config.election_timeout_s
+        self.votes_withheld_until = self.now + self.config.election_timeout_s
         self.reset_election_timer()
 
     def enter_term(self, term: int, vote: NodeId | None) -> None:
@@ -149,42 +151,41 @@ class State:
     def send_when_durable(self, to: NodeId, message: Message) -> None:
         self.outbox.after_sync.append((to, message))
 
-    def answer(self, to: NodeId, message: Message) -> None:
-        """An answer that depends on the term and the vote but not on the log."""
+    def respond(self, to: NodeId, message: Message) -> None:
+        """Sends a response that depends on the term and vote but not on the log, once they are durable."""
         if self.durability.hard_state_is_durable:
             self.outbox.at_once.append((to, message))
         else:
             self.outbox.after_sync.append((to, message))
 
-    def count_reads(self, confirmed: Confirmed, count: int) -> None:
+    def count_reads(self, confirmed: ConfirmedBy, count: int) -> None:
         if count:
             self.reads[confirmed] = self.reads.get(confirmed, 0) + count
 
-    # The configuration in force, and the other members in a fixed order: a set's differs between processes, and a seed
-    # has to decide everything.
+    # The active configuration. `peers` is sorted, because set order varies between processes and runs must be
+    # deterministic.
 
     def configuration_appended(self, entry: Entry) -> None:
-        """A configuration entry that is now in the log."""
         if self.configurations.appended(entry):
-            self._put_in_force()
+            self._activate_latest()
 
-    def configuration_cut(self, index: int) -> None:
-        """The log now ends before `index`."""
-        if self.configurations.cut(index):
-            self._put_in_force()
+    def configuration_truncated(self, index: int) -> None:
+        """Reverts the configurations from `index` on, after the log was truncated there."""
+        if self.configurations.truncate(index):
+            self._activate_latest()
 
     def configuration_restored(self, configuration: Configuration) -> None:
-        """A snapshot has replaced the log."""
-        self._follow_snapshot(configuration)
+        """Activates the configuration of a snapshot that has replaced the log."""
+        self._reset_configurations(configuration)
 
-    def _follow_snapshot(self, configuration: Configuration) -> None:
+    def _reset_configurations(self, configuration: Configuration) -> None:
         self.configurations = variant(Configurations, self.bugs)(self.log.offset, configuration)
-        self._put_in_force()
+        self._activate_latest()
 
-    def _put_in_force(self) -> None:
-        self._go_by(self.configurations.in_force)
+    def _activate_latest(self) -> None:
+        self._activate(self.configurations.active)
 
-    def _go_by(self, configuration: Configuration) -> None:
+    def _activate(self, configuration: Configuration) -> None:
         self.configuration = configuration
         self.peers = tuple(sorted(configuration.members - {self.id}))
         self.is_voter = configuration.has_voter(self.id)

@@ -23,7 +23,7 @@ class EntryKind(IntEnum):
     """The first entry of every leader's term (dissertation 6.4)."""
     COMMAND = 1
     CONFIGURATION = 2
-    """In force as soon as it is appended (see `configurations`)."""
+    """Takes effect as soon as it is appended (see `configurations`)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,12 +32,12 @@ class Entry:
     index: int
     kind: EntryKind
     data: bytes
-    """COMMAND: encoded by the replica; raft never looks inside. CONFIGURATION: see `configurations`."""
+    """An opaque command encoded by the replica, or a configuration (see `configurations`)."""
 
 
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """What must be durable before any answer that depends on it (paper, figure 2: persistent state)."""
+    """The state that must be durable before any response that depends on it (paper, figure 2: persistent state)."""
 
     term: int = 0
     vote: NodeId | None = None
@@ -45,15 +45,15 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Sets of voters: normally one, two while it changes (joint consensus, paper section 6). A decision needs a
-    majority of each. Learners get the log and do not count (dissertation 4.2.1)."""
+    """The cluster's members. During a change there are two sets of voters, and a decision needs a majority of each
+    (paper, section 6). Learners receive the log but do not vote (dissertation 4.2.1)."""
 
     voters: frozenset[NodeId]
-    """While it changes: those of C_new."""
+    """The voters. During a change, those of C_new."""
     outgoing: frozenset[NodeId] = frozenset()
-    """While it changes: those of C_old; otherwise empty."""
+    """During a change, the voters of C_old. Otherwise empty."""
     learners: frozenset[NodeId] = frozenset()
-    """Never in `voters`; one that is in `outgoing` is a voter that becomes a learner."""
+    """Disjoint from `voters`. A learner that is also in `outgoing` is being demoted."""
 
     @property
     def is_joint(self) -> bool:
@@ -69,7 +69,7 @@ class Configuration:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The state after applying entries up to and with `index`."""
+    """The state after applying the entries up to and including `index`."""
 
     index: int
     term: int

@@ -1,9 +1,8 @@
-"""What the log is for: a key-value state machine with client sessions, reads, and answers to clients. Sans-IO.
+"""The replicated key-value store on top of Raft, with client sessions and reads. Sans-IO.
 
-Reading order: `command` (the content of an entry), `objects` and `state` (the content of keys), `operations` and
-`transaction` (what commands do to it), `session` (why a retry takes effect once), `machine` (entries in, results out),
-`expiry` (what ends by itself), `messages` (between replicas), `administration` (membership and leadership), `replica`
-(requests in, answers out).
+Reading order: `command` (an entry's data), `objects` and `state` (what keys hold), `operations` and `transaction`
+(applying commands), `session` (deduplicating retries), `machine` (entries in, results out), `expiry` (TTLs), `messages`
+(request forwarding), `administration` (membership and leadership), `replica` (requests in, responses out).
 """
 
 from .config import ReplicaConfig

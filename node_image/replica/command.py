@@ -1,9 +1,8 @@
-"""Commands: the data of a log entry, in msgpack.
+"""Commands: the msgpack data of log entries.
 
-A command is encoded once, by the node that the client uses; a leader appends the bytes of a forwarded command
-unchanged. Values are everything that both JSON and msgpack can represent (integers of at most 64 bits). Two values are
-the same if they are the same in JSON: 1 and 1.0 are, 1 and true are not, and the order of an object's members does not
-matter.
+A command is encoded once, by the node that receives the request; the leader appends forwarded bytes unchanged. A value
+is anything that both JSON and msgpack can represent, so integers have at most 64 bits. Values are compared as JSON: 1
+equals 1.0 but not true, and the order of an object's members is irrelevant.
 """
 
 from __future__ import annotations
@@ -14,9 +13,9 @@ from typing import Any, Final, NamedTuple
 import msgpack
 
 MAX_DEPTH: Final = 64
-"""Of nested lists and objects: far below any Python's recursion limit."""
+"""The maximum nesting of lists and objects, well below Python's recursion limit."""
 _STEPS_DEPTH: Final = 2
-"""Values of a transaction are in a step, and steps in a list."""
+"""The extra nesting of a transaction, whose values are inside a list of steps."""
 
 
 class Operation(IntEnum):
@@ -37,25 +36,24 @@ class Operation(IntEnum):
 
 
 class Command(NamedTuple):
-    """`session` is "" and `seq` 0 for a command outside of any session: a retry of it is a new command."""
+    """Outside a session, `session` is "" and `seq` is 0, and a retry counts as a new command."""
 
     operation: int
     session: str
     seq: int
     opened: int
-    """The log index that the client knew when it opened its session, or -1 if it is not given (see `session`)."""
+    """The log index that the client knew when it opened its session, or -1 if not given (see `session`)."""
     key: str
-    """"" where there is none: GENERATE, TRANSACT."""
+    """Empty for GENERATE and TRANSACT."""
     value: Any
-    """What is written, added, enqueued; RELEASE: the token; EXPIRE: the log index of the entry that set the time to
-    live; TRANSACT: its steps (see `transaction`)."""
+    """The operand: the token for RELEASE, the index of the entry that set the TTL for EXPIRE, the steps for TRANSACT,
+    and otherwise the value to write or add."""
     second: Any = None
-    """CAS: the value expected. WRITE, ACQUIRE: the time to live in milliseconds, or None."""
+    """The expected value for CAS, or the optional TTL in milliseconds for WRITE and ACQUIRE."""
 
 
 def encode(command: Command) -> bytes:
-    """Raises ValueError for a value that cannot be stored (an integer over 64 bits, half a surrogate pair, nested too
-    deeply)."""
+    """Raises ValueError for an integer over 64 bits, a lone surrogate, or a value that is nested too deeply."""
     depth = MAX_DEPTH + _STEPS_DEPTH if command.operation == Operation.TRANSACT else MAX_DEPTH
     if not (_fits(command.value, depth) and _fits(command.second, MAX_DEPTH)):
         raise ValueError(f"lists and objects may be nested at most {MAX_DEPTH} deep")
@@ -77,7 +75,7 @@ def _fits(value: Any, depth: int) -> bool:
 
 
 def same(left: Any, right: Any) -> bool:
-    """Whether two JSON values are the same."""
+    """Compares two values by JSON equality."""
     if isinstance(left, bool) or isinstance(right, bool):
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):

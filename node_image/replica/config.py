@@ -1,4 +1,4 @@
-"""The settings of a replica. Only `session_ttl_entries` matters to the state: it must be the same on every node."""
+"""The settings of a replica. `session_ttl_entries` affects the state, so it must be the same on every node."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaConfig:
-    """Raises ValueError for values that cannot work."""
+    """Raises ValueError for invalid settings."""
 
     session_ttl_entries: int = 100_000
-    """A session that has not been used for more entries than this is forgotten."""
+    """A session expires after more than this many entries without being used."""
     read_timeout_s: float = 5.0
-    """How long a read may wait for its index, if the request does not say."""
+    """How long a read may wait for its index, unless the request has its own timeout."""
     forward_timeout_s: float = 60.0
-    """How long a follower remembers a request that it forwarded to the leader."""
+    """How long a follower waits for the response to a forwarded command."""
     peers: frozenset[str] | None = None
-    """The nodes that a configuration may name; None: any."""
+    """The nodes that a configuration may contain, or None to allow any."""
     max_pending: int = 10_000
-    """Proposals without an answer; more are refused at once."""
+    """The maximum number of proposals that await a response. Further ones are rejected."""
     max_pending_bytes: int = 64 << 20
-    """The size of their commands. Without a majority, an isolated leader's log grows by at most this much."""
+    """The maximum size of those proposals, which bounds the log growth of an isolated leader."""
 
     def __post_init__(self) -> None:
         if min(self.session_ttl_entries, self.max_pending, self.max_pending_bytes) < 1:

@@ -1,8 +1,7 @@
-"""Digests of the state: what nodes that have applied the same entries must have in common, in a few characters.
+"""Short digests of the state, which must be equal on nodes that have applied the same entries.
 
-They are taken of the content, not of how it came about: neither the order in which keys, elements of sets and sessions
-came, nor that of an object's members matters, and a state from a snapshot has those of the original. When things end is
-not in them, since each node measures that by its own clock.
+They depend only on content: not on the insertion order of keys, set elements, sessions or object members, nor on
+whether the state came from a snapshot. Expiry times are excluded, since each node measures them on its own clock.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _encode: Final = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
 
 
 def digests(state: State, sessions: Sessions) -> dict[str, str]:
-    """By part of the state, hex. Takes about three times as long as a snapshot."""
+    """Returns a hex digest of each part of the state. This takes about three times as long as a snapshot."""
     values, objects, leases = state.dump()
     for kept in objects.values():
         if kept[0] == Set.kind:

@@ -1,13 +1,12 @@
-"""Expiry: values and locks that end by themselves.
+"""Expires values and locks that have a time to live (TTL).
 
-Nodes must not judge a time to live by their own clocks, or they would disagree. It ends by an entry of the log, EXPIRE,
-which names the lease (the key, and the index of the entry that began it). So all nodes end it at the same place, and
-one that was renewed meanwhile remains. The leader proposes it when its monotonic clock shows that the time has passed
-since it applied the entry that began the lease. So nothing ends early by a correct clock; it may end late if there is
-no leader at the time.
+Nodes would diverge if each applied TTLs by its own clock, so a lease ends only through an EXPIRE entry that names the
+key and the index that started the lease. All nodes then expire it at the same log position, and a renewed lease
+survives. The leader proposes the entry once the TTL has elapsed on its monotonic clock. With a correct clock a lease
+never ends early, but it may end late while there is no leader.
 
-Every node measures the time since it applied the entry, or read it from a snapshot; only the leader proposes. A
-proposal can be lost with the leader that made it, so it is repeated until the lease is gone.
+Every node times a lease from when it applied the entry or loaded the snapshot, but only the leader proposes. A proposal
+can be lost, so it is repeated until the lease is gone.
 """
 
 from __future__ import annotations
@@ -20,59 +19,59 @@ from typing import Final
 from .command import Command, Operation, encode
 from .state import Lease
 
-AGAIN_S: Final = 1.0
-"""After this long, a proposal that has not been applied is repeated."""
-MOST_AT_ONCE: Final = 1000
+RETRY_S: Final = 1.0
+"""The delay before repeating an EXPIRE proposal that has not been applied."""
+MAX_BATCH: Final = 1000
 
 
 class Timers:
-    """When leases end. A lease that was renewed, or ended early, is noticed only at its original time: so a key has one
-    entry in the heap, however often it is written."""
+    """The expiry times of leases. A renewed or released lease is only noticed at its original time, so frequent writes
+    to a key do not grow the heap."""
 
     def __init__(self) -> None:
         self._ends: dict[str, tuple[float, int]] = {}
-        """Key -> when its newest lease ends, and the index of the entry that began it."""
+        """The expiry time and starting index of each key's latest lease."""
         self._heap: list[tuple[float, str]] = []
-        """For every key of `_ends`, an entry that is due at that time or earlier."""
+        """For every key in `_ends`, an item that is due at or before its expiry time."""
 
     @property
     def deadline(self) -> float:
-        """When to call `due`; infinite if nothing will end. Monotonic seconds, like all deadlines."""
+        """The monotonic time at which to call `due`, or infinity if there are no leases."""
         return self._heap[0][0] if self._heap else inf
 
     def begin(self, keys: Iterable[str], leases: Mapping[str, Lease], now: float) -> None:
-        """For keys whose lease has begun; some may have ended already."""
+        """Starts timers for newly leased keys, some of which may already have been released."""
         for key in keys:
             if key in leases:
-                self._count(key, leases[key], now)
+                self._start_timer(key, leases[key], now)
 
     def restart(self, leases: Mapping[str, Lease], now: float) -> None:
-        """For a state that has replaced everything known before."""
+        """Restarts all timers after a snapshot has replaced the state."""
         self._ends.clear()
         self._heap.clear()
         self.begin(leases, leases, now)
 
     def due(self, leases: Mapping[str, Lease], now: float) -> list[bytes]:
-        """Commands that end expired leases."""
+        """Returns EXPIRE commands for the leases that have run out."""
         commands: list[bytes] = []
-        while self._heap and self._heap[0][0] <= now and len(commands) < MOST_AT_ONCE:
+        while self._heap and self._heap[0][0] <= now and len(commands) < MAX_BATCH:
             _, key = heappop(self._heap)
             end, index = self._ends.pop(key, (inf, 0))
             if key not in leases or leases[key].log_index != index:
                 continue
             if end <= now:
                 commands.append(encode(Command(Operation.EXPIRE, "", 0, -1, key, index)))
-                end = now + AGAIN_S
-            self._wait(key, end, index)
+                end = now + RETRY_S
+            self._schedule(key, end, index)
         return commands
 
-    def _count(self, key: str, lease: Lease, now: float) -> None:
+    def _start_timer(self, key: str, lease: Lease, now: float) -> None:
         end = now + lease.ttl_ms / 1000
         earlier, _ = self._ends.get(key, (inf, 0))
         self._ends[key] = (end, lease.log_index)
         if end < earlier:
             heappush(self._heap, (end, key))
 
-    def _wait(self, key: str, end: float, index: int) -> None:
+    def _schedule(self, key: str, end: float, index: int) -> None:
         self._ends[key] = (end, index)
         heappush(self._heap, (end, key))

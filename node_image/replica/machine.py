@@ -1,8 +1,8 @@
-"""The state machine: committed entries in, results out, the same on every node.
+"""The deterministic state machine: committed entries in, results out.
 
-The state consists of the keys' content, the sessions, the applied index, and a running hash: each entry's term, index,
-kind and data are hashed together with the previous hash. Nodes with equal `applied` must have equal hashes (state
-machine safety, paper figure 3), whatever batches or snapshots led there; a snapshot includes the hash.
+The state consists of the keys, the sessions, the applied index and a running hash over each entry's term, index, kind
+and data. Nodes with equal `applied` must have equal hashes, whatever batches or snapshots got them there (paper, figure
+3: state machine safety). Snapshots include the hash.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from .session import Result, Sessions
 from .state import Lease, Query, State
 
 FORMAT: Final = 2
-"""Of the snapshot's data."""
+"""The version of the snapshot data format."""
 
 _HASH_BYTES: Final = 16
 _position = Struct("<QQB").pack
@@ -40,7 +40,7 @@ class StateMachine:
 
     @property
     def hash(self) -> str:
-        """Hex, of all entries up to `applied`."""
+        """The hex running hash of all entries up to `applied`."""
         return self._hash.hex()
 
     @property
@@ -51,38 +51,38 @@ class StateMachine:
     def leases(self) -> Mapping[str, Lease]:
         return self._state.leases
 
-    def take_begun(self) -> list[str]:
-        """The keys whose lease has begun since the last call."""
-        begun = self._state.begun
-        if begun:
-            self._state.begun = []
-        return begun
+    def take_new_leases(self) -> list[str]:
+        """Returns the keys whose lease has started since the last call."""
+        new_leases = self._state.new_leases
+        if new_leases:
+            self._state.new_leases = []
+        return new_leases
 
     def read(self, query: Query) -> Any:
-        """None for a key without content. Raises `state.Refused`."""
+        """Returns None for a missing key. Raises `state.Refused`."""
         return self._state.read(query)
 
     def digests(self) -> dict[str, str]:
-        """Of the state at `applied`, by part."""
+        """Returns a digest of each part of the current state."""
         return digests(self._state, self._sessions)
 
     def apply(self, entry: Entry) -> Result | None:
-        """None for entries that are not commands."""
+        """Applies an entry and returns its result, or None if it is not a command."""
         assert entry.index == self.applied + 1, "entries are applied in order, each once"
         self.applied = entry.index
         position = _position(entry.term, entry.index, entry.kind)
         self._hash = blake2b(self._hash + position + entry.data, digest_size=_HASH_BYTES).digest()
         self._sessions.expire(entry.index)
-        return self._command(decode(entry.data), entry.index) if entry.kind == EntryKind.COMMAND else None
+        return self._apply_command(decode(entry.data), entry.index) if entry.kind == EntryKind.COMMAND else None
 
-    def _command(self, command: Command, index: int) -> Result:
+    def _apply_command(self, command: Command, index: int) -> Result:
         if not command.session:
             return perform(self._state, command, index)
-        refused = self._sessions.refuse(command.session, command.seq, command.opened, index)
-        if refused is not None:
-            return refused
+        cached = self._sessions.deduplicate(command.session, command.seq, command.opened, index)
+        if cached is not None:
+            return cached
         result = perform(self._state, command, index)
-        self._sessions.keep(command.session, command.seq, result)
+        self._sessions.record(command.session, command.seq, result)
         return result
 
     def snapshot(self) -> bytes:

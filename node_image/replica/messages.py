@@ -1,8 +1,7 @@
-"""Messages between replicas: requests that a follower forwards to the leader, and their answers.
+"""Messages between replicas: requests that a follower forwards to the leader, and the responses.
 
-Each request carries the follower's own number, which is never reused, even after restarts: a late answer to a request
-of the previous process must not be mistaken for another one's. Messages may be lost; then the client gets no answer, or
-finally `unavailable`.
+Each request carries a number that the follower never reuses, even across restarts, so a late response cannot be matched
+to the wrong request. If a message is lost, the client eventually gets `unavailable`.
 """
 
 from __future__ import annotations
@@ -15,21 +14,21 @@ from .state import Query
 
 @dataclass(frozen=True, slots=True)
 class ForwardWrites:
-    """(number, encoded command) each."""
+    """A batch of (request number, encoded command)."""
 
     writes: tuple[tuple[int, bytes], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ForwardReads:
-    """Lease reads: (number, what is read, seconds to wait at most) each."""
+    """A batch of lease reads: (request number, query, timeout in seconds)."""
 
     reads: tuple[tuple[int, Query, float], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ForwardAnswers:
-    """(number, answer) each: the answer as the client gets it, without its `id`."""
+    """A batch of (request number, client response without its `id`)."""
 
     answers: tuple[tuple[int, dict[str, Any]], ...]
 

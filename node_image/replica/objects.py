@@ -1,8 +1,8 @@
-"""Objects: what a key can hold besides a plain value. A key has one type, from the first command that gives it one.
+"""The data types that a key can hold besides a plain value. The first command on a key fixes its type.
 
-Each is created from its value, and `value` returns that: for reads, and for snapshots. It is always a fresh copy, since
-answers and the results that sessions keep must not change when the object does. Members of a set keep the order in
-which they came, so that equal logs give equal bytes.
+`value` returns an object's content for reads and snapshots, and the constructor accepts the same form. It is always a
+copy, so that responses and cached session results do not change with the object. Sets keep insertion order, so that
+equal logs give equal snapshots.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from collections.abc import Iterable
 from typing import Any, ClassVar, Final
 
 Element = str | int
-"""Of a set: only types for which Python's equality is correct (1, 1.0 and true are equal in Python, but not in
-JSON)."""
+"""Set elements are limited to types whose Python equality matches JSON's. In Python, 1 equals true."""
 
 
 class Set:
@@ -37,7 +36,7 @@ class Counter:
 
 
 class Queue:
-    """First in, first out."""
+    """A FIFO queue."""
 
     kind: ClassVar = "queue"
 
@@ -49,7 +48,7 @@ class Queue:
 
 
 class List:
-    """Grows at its end."""
+    """An append-only list."""
 
     kind: ClassVar = "list"
 
@@ -61,8 +60,8 @@ class List:
 
 
 class Lock:
-    """`holder` None: it is free. Otherwise its fencing token and the session that acquired it ("" without one). The
-    token is the log index of the acquiring entry, so tokens grow, over all locks."""
+    """`holder` is None while the lock is free, and otherwise holds the fencing token and the acquiring session, if any.
+    The token is the acquiring entry's log index, so tokens increase across all locks."""
 
     kind: ClassVar = "lock"
 

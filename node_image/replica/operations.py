@@ -1,6 +1,4 @@
-"""What each command does to the state, as a table: the operation, and a function from state, command and log index to
-the result. If a function raises Refused, it has changed nothing.
-"""
+"""Applies each kind of command to the state. A handler that raises Refused has changed nothing."""
 
 from __future__ import annotations
 
@@ -15,7 +13,7 @@ from .transaction import add_to_counter, transact
 
 
 def perform(state: State, command: Command, index: int) -> Result:
-    """`index`: of the command's entry."""
+    """Applies the command of the entry at `index`."""
     try:
         return _OPERATIONS[command.operation](state, command, index)
     except Refused as refused:
@@ -94,7 +92,7 @@ def _acquire(state: State, command: Command, index: int) -> Result:
 
 
 def _release(state: State, command: Command, index: int) -> Result:
-    """By the token, whoever shows it: only the newest holder's token releases anything."""
+    """Releases the lock for any client that presents the current holder's token."""
     lock = state.find(command.key, Lock)
     if lock is None or lock.holder is None or lock.holder["token"] != command.value:
         raise Refused("not-held")
@@ -104,7 +102,7 @@ def _release(state: State, command: Command, index: int) -> Result:
 
 
 def _generate(state: State, command: Command, index: int) -> Result:
-    """The entry's own index: no other entry has it."""
+    """Returns the entry's index as a unique id."""
     return Result(index, {"value": index})
 
 

@@ -1,9 +1,9 @@
-"""Proposals without an answer, by their position in the log.
+"""Proposals that await a response, by log index.
 
-A proposal is identified by (term, index). When an entry is applied at its index the outcome is certain: the same term
-means that this is the proposal, another term that it was overwritten and never took effect. Losing the leadership
-decides nothing: the next leader may or may not commit the entry, so the proposal stays here until its index is applied.
-A node that leads again may propose at an index where an older proposal of its own still waits; both are kept.
+A proposal is identified by (term, index). Its outcome is known once an entry is applied at its index: the same term
+means it committed, and another term means it was overwritten. Losing leadership decides nothing, because the next
+leader may still commit the entry. A re-elected leader may propose at an index where one of its older proposals is still
+pending, so each index holds a list.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Pending:
     def __init__(self) -> None:
         self._proposals: dict[int, list[Proposal]] = {}
         self.size_bytes = 0
-        """Of the commands."""
+        """The total size of the pending commands."""
 
     def __len__(self) -> int:
         return len(self._proposals)
@@ -58,6 +58,6 @@ class Pending:
         return found
 
     def pop_through(self, index: int) -> Iterator[Proposal]:
-        """All at or before `index`."""
+        """Removes and yields all proposals at or before `index`."""
         for covered in sorted(i for i in self._proposals if i <= index):
             yield from self.pop(covered)

@@ -1,17 +1,15 @@
-"""The replica: clients' requests in, answers out; committed entries in between.
+"""The replica: turns client requests into proposals and reads, and committed entries into responses.
 
-Writes are proposed by the leader: a follower encodes the command and forwards it, and passes the leader's answer on to
-its client. Reads come in four strengths:
+The leader proposes writes. A follower encodes the command, forwards it, and relays the leader's response. There are
+four read modes:
 
-    linearizable   `Raft.read_index` confirms an index (a follower asks its leader); answered here once it is applied
-    lease          the leader answers by its lease; a follower forwards
-    sequential     answered here once the client's `min_index` is applied
-    stale          answered here at once
+    linearizable   served locally once the index confirmed by `Raft.read_index` is applied
+    lease          served by the leader under its lease; a follower forwards the read
+    sequential     served locally once the client's `min_index` is applied
+    stale          served locally at once
 
-Changes of the membership, and transfers of the leadership, have their own module (`administration`). Anything with a
-time to live ends by an entry that the leader proposes (`expiry`).
-
-Forwarded requests wait until `take_effects`, so those that came together travel in one message.
+`administration` handles membership changes and leadership transfers, and `expiry` handles TTLs. Forwarded requests are
+buffered until `take_effects`, so that those that arrive together share one message.
 """
 
 from __future__ import annotations
@@ -25,10 +23,9 @@ from ..driver.effects import Clocks, Reply, Send
 from ..raft import ChangeRefused, Entry, EntryKind, Notice, NotLeader, Raft, ReadState, Role, Snapshot
 from ..variants import variant
 from .administration import Administration, members
-from .answers import Answer, command_answer, read_answer, refusal, state_answer
 from .command import decode, encode
 from .config import ReplicaConfig
-from .expiring import Expiring
+from .deadline_map import DeadlineMap
 from .expiry import Timers
 from .machine import StateMachine
 from .messages import ForwardAnswers, ForwardReads, ForwardWrites, ReplicaMessage
@@ -43,10 +40,11 @@ from .requests import (
     parse_reconfigure,
     parse_transfer,
 )
+from .responses import Response, command_response, error_response, read_response, state_response
 from .state import Query, Refused
 
 VERSION: Final = 1
-"""Of the client protocol."""
+"""The client protocol version."""
 
 
 class _WaitingRead(NamedTuple):
@@ -58,9 +56,9 @@ class _WaitingRead(NamedTuple):
 class _Forwarded(NamedTuple):
     client: Client
     leader: str
-    """The node to which it was sent."""
+    """The node to which the request was forwarded."""
     definite: bool
-    """Whether a missing answer means that nothing happened: true for reads."""
+    """True if a missing response implies that the request had no effect, as for reads."""
 
 
 class Replica:
@@ -73,7 +71,7 @@ class Replica:
         *,
         incarnation: int,
     ) -> None:
-        """`incarnation` is random for every start, 0 <= incarnation < 2**31 (see `messages`)."""
+        """`incarnation` is a random number in [0, 2**31), chosen at every start (see `messages`)."""
         self._node = node
         self._raft = raft
         self._config = config
@@ -81,32 +79,31 @@ class Replica:
         self._timers = Timers()
         self._number = incarnation << 32
         self._pending = Pending()
-        self._confirming: Expiring[_WaitingRead] = Expiring()
-        """Linearizable reads whose index is not known yet, by the context given to raft."""
-        self._waiting: Expiring[_WaitingRead] = Expiring()
+        self._confirming: DeadlineMap[_WaitingRead] = DeadlineMap()
+        """Linearizable reads whose index is not known yet, by the context passed to Raft."""
+        self._waiting: DeadlineMap[_WaitingRead] = DeadlineMap()
         """Reads whose index is not applied yet; `_waiting_order` is a heap of (index, number) over them."""
         self._waiting_order: list[tuple[int, int]] = []
-        self._forwarded: Expiring[_Forwarded] = Expiring()
-        self._administration = Administration(raft, config.peers, config.read_timeout_s, self._answer)
-        self.unasked: dict[ReadMode, int] = {}
-        """How many reads were answered since the start without asking raft for an index, by their mode."""
+        self._forwarded: DeadlineMap[_Forwarded] = DeadlineMap()
+        self._administration = Administration(raft, config.peers, config.read_timeout_s, self._respond)
+        self.local_reads: dict[ReadMode, int] = {}
+        """The number of reads served without a ReadIndex round, by mode."""
         self._replies: list[Reply] = []
         self._writes_out: dict[str, list[tuple[int, bytes]]] = {}
         self._reads_out: dict[str, list[tuple[int, Query, float]]] = {}
-        self._answers_out: dict[str, list[tuple[int, Answer]]] = {}
+        self._responses_out: dict[str, list[tuple[int, Response]]] = {}
 
     @property
     def applied(self) -> int:
-        """The log index that the state has reached."""
         return self._machine.applied
 
     @property
     def applied_hash(self) -> str:
-        """The running hash at `applied`, hex."""
+        """The hex running hash at `applied`."""
         return self._machine.hash
 
     def deadline(self) -> float:
-        """Monotonic seconds by which `tick` must be called."""
+        """Returns the monotonic time by which `tick` must be called."""
         earliest = min(
             self._confirming.deadline,
             self._waiting.deadline,
@@ -118,16 +115,16 @@ class Replica:
     # From clients
 
     def request(self, connection: int, request: dict[str, Any], clocks: Clocks) -> None:
-        """One request of a client. `connection` is a number that is never reused."""
+        """Handles a client request. Connection numbers must never be reused."""
         client = Client(connection, request.get("id"))
         try:
             match request.get("op"):
                 case "read":
                     self._read(client, parse_read(request, self._config.read_timeout_s), clocks)
                 case "status":
-                    self._answer(client, self._status(clocks))
+                    self._respond(client, self._status(clocks))
                 case "state":
-                    self._answer(client, state_answer(self._machine.digests(), self._machine.applied))
+                    self._respond(client, state_response(self._machine.digests(), self._machine.applied))
                 case str(op) if op in COMMANDS:
                     self._write(client, encode(parse_command(request)), clocks.monotonic)
                 case "reconfigure":
@@ -137,13 +134,13 @@ class Replica:
                 case _:
                     raise BadRequest(f"op must be read, status, state, reconfigure, transfer, {', '.join(COMMANDS)}")
         except (BadRequest, ValueError) as error:
-            self._answer(client, refusal("bad-request", definite=True, detail=str(error)))
+            self._respond(client, error_response("bad-request", definite=True, detail=str(error)))
 
     def closed(self, connection: int) -> None:
-        """The client has gone: nobody waits for its reads. Its proposals remain."""
-        self._confirming.take(lambda read: _is_from(read.origin, connection))
-        self._waiting.take(lambda read: _is_from(read.origin, connection))
-        self._forwarded.take(lambda forwarded: forwarded.client.connection == connection)
+        """Drops the pending reads and responses of a closed connection. Its proposals may still commit."""
+        self._confirming.pop_matching(lambda read: _is_from(read.origin, connection))
+        self._waiting.pop_matching(lambda read: _is_from(read.origin, connection))
+        self._forwarded.pop_matching(lambda forwarded: forwarded.client.connection == connection)
         self._administration.closed(connection)
 
     # From peers
@@ -157,97 +154,101 @@ class Replica:
                 for number, query, timeout_s in reads:
                     deadline = clocks.monotonic + timeout_s
                     self._lease_read(_WaitingRead(Follower(sender, number), query, deadline), clocks)
-            case ForwardAnswers(answers):
-                for number, answer in answers:
+            case ForwardAnswers(responses):
+                for number, response in responses:
                     forwarded = self._forwarded.pop(number)
                     if forwarded is not None:
-                        self._answer(forwarded.client, answer)
+                        self._respond(forwarded.client, response)
 
-    # From raft
+    # From Raft
 
     def commit(self, entries: Sequence[Entry], now: float) -> None:
-        """Committed entries, each once, in order."""
+        """Applies committed entries. Each must be passed once, in order."""
         for entry in entries:
             result = self._machine.apply(entry)
             if result is None and entry.kind is EntryKind.CONFIGURATION:
                 self._administration.committed(entry)
             for proposal in self._pending.pop(entry.index):
                 if proposal.term == entry.term and result is not None:
-                    self._answer(proposal.origin, command_answer(result))
+                    self._respond(proposal.origin, command_response(result))
                 else:
-                    self._answer(proposal.origin, refusal("overwritten", definite=True, leader=self._raft.leader))
-        self._timers.begin(self._machine.take_begun(), self._machine.leases, now)
+                    self._respond(
+                        proposal.origin, error_response("overwritten", definite=True, leader=self._raft.leader)
+                    )
+        self._timers.begin(self._machine.take_new_leases(), self._machine.leases, now)
         self._release_reads()
 
     def reads(self, states: Iterable[ReadState]) -> None:
-        """Outcomes of `Raft.read_index`."""
+        """Handles the outcomes of `Raft.read_index`."""
         for state in states:
             read = self._confirming.pop(state.context)
             if read is None:
                 continue
             if state.index is None:
-                answer = refusal("read-not-confirmed", definite=True, leader=self._raft.leader)
-                self._answer(read.origin, answer)
+                response = error_response("read-not-confirmed", definite=True, leader=self._raft.leader)
+                self._respond(read.origin, response)
             else:
-                self._answer_at(state.index, read)
+                self._serve_read_at(state.index, read)
 
     def leadership_changed(self) -> None:
-        """Role, term or leader has changed. Requests that were forwarded to a node that no longer leads may never be
-        answered: their clients now get the answer that the outcome is unknown, instead of waiting for a long time."""
+        """Handles a change of role, term or leader. Requests forwarded to a former leader may never get a response, so
+        they fail now with `leader-changed` instead of timing out."""
         leader = self._raft.leader
-        for forwarded in self._forwarded.take(lambda forwarded: forwarded.leader != leader):
-            self._answer(forwarded.client, refusal("leader-changed", definite=forwarded.definite, leader=leader))
+        for forwarded in self._forwarded.pop_matching(lambda forwarded: forwarded.leader != leader):
+            self._respond(
+                forwarded.client, error_response("leader-changed", definite=forwarded.definite, leader=leader)
+            )
         self._administration.leadership_changed()
 
     def noticed(self, notices: Iterable[Notice]) -> None:
-        """What raft has given up."""
+        """Handles the operations that Raft has abandoned."""
         self._administration.noticed(notices)
 
     def restore(self, snapshot: Snapshot, now: float) -> None:
-        """A snapshot replaces the state. Proposals at or before its end are answered if the sessions show their
-        outcome. Raises ValueError for data of another format."""
+        """Replaces the state with a snapshot, and resolves the proposals that it covers from their sessions where
+        possible. Raises ValueError for an unsupported format."""
         self._machine.restore(snapshot.data)
         assert self._machine.applied == snapshot.index, "a snapshot holds the state at its index"
         self._timers.restart(self._machine.leases, now)
         for proposal in self._pending.pop_through(snapshot.index):
-            self._answer(proposal.origin, self._answer_from_session(proposal))
+            self._respond(proposal.origin, self._response_from_session(proposal))
         self._release_reads()
 
     def snapshot_data(self) -> bytes:
-        """The state at `snapshot_index`, for `restore` on any node."""
+        """Serializes the state at `snapshot_index`."""
         return self._machine.snapshot()
 
     @property
     def snapshot_index(self) -> int:
-        """The log index of a snapshot if it were made now."""
+        """The log index of a snapshot taken now."""
         return self._machine.applied
 
     # Time and effects
 
     def tick(self, now: float) -> None:
-        given_up = self._waiting.overdue(now)
-        if given_up:
+        expired = self._waiting.pop_expired(now)
+        if expired:
             order = [(index, number) for index, number in self._waiting_order if number in self._waiting]
             self._waiting_order = sorted(order)
-        for read in self._confirming.overdue(now) + given_up:
-            self._answer(read.origin, refusal("unavailable", definite=True, leader=self._raft.leader))
-        for forwarded in self._forwarded.overdue(now):
-            answer = refusal("unavailable", definite=forwarded.definite, leader=self._raft.leader)
-            self._answer(forwarded.client, answer)
+        for read in self._confirming.pop_expired(now) + expired:
+            self._respond(read.origin, error_response("unavailable", definite=True, leader=self._raft.leader))
+        for forwarded in self._forwarded.pop_expired(now):
+            response = error_response("unavailable", definite=forwarded.definite, leader=self._raft.leader)
+            self._respond(forwarded.client, response)
         self._administration.tick(now)
         if self._raft.role == Role.LEADER and self._timers.deadline <= now:
             self._expire(now)
 
     def take_effects(self) -> list[Send | Reply]:
-        """The effects since the last call."""
+        """Returns the effects produced since the last call."""
         effects: list[Send | Reply] = [*self._replies]
         effects += [Send(peer, ForwardWrites(tuple(writes))) for peer, writes in self._writes_out.items()]
         effects += [Send(peer, ForwardReads(tuple(reads))) for peer, reads in self._reads_out.items()]
-        effects += [Send(peer, ForwardAnswers(tuple(answers))) for peer, answers in self._answers_out.items()]
+        effects += [Send(peer, ForwardAnswers(tuple(batch))) for peer, batch in self._responses_out.items()]
         self._replies.clear()
         self._writes_out.clear()
         self._reads_out.clear()
-        self._answers_out.clear()
+        self._responses_out.clear()
         return effects
 
     # Writes
@@ -257,7 +258,7 @@ class Replica:
         if self._raft.role == Role.LEADER:
             self._propose(client, data, now)
         elif leader is None or leader == self._node:
-            self._answer(client, refusal("no-leader", definite=True))
+            self._respond(client, error_response("no-leader", definite=True))
         else:
             number = self._forward(client, leader, now + self._config.forward_timeout_s, definite=False)
             self._writes_out.setdefault(leader, []).append((number, data))
@@ -265,20 +266,20 @@ class Replica:
     def _propose(self, origin: Origin, data: bytes, now: float) -> None:
         pending, limits = self._pending, self._config
         if len(pending) >= limits.max_pending or pending.size_bytes >= limits.max_pending_bytes:
-            detail = "too many proposals wait for an answer"
-            self._answer(origin, refusal("unavailable", definite=True, leader=self._raft.leader, detail=detail))
+            detail = "too many proposals are pending"
+            self._respond(origin, error_response("unavailable", definite=True, leader=self._raft.leader, detail=detail))
             return
         try:
             [(term, index)] = self._raft.propose([data], now)
         except NotLeader as error:
-            self._answer(origin, refusal("not-leader", definite=True, leader=error.leader))
+            self._respond(origin, error_response("not-leader", definite=True, leader=error.leader))
         except ChangeRefused as error:
-            self._answer(origin, refusal(str(error), definite=True, leader=self._raft.leader))
+            self._respond(origin, error_response(str(error), definite=True, leader=self._raft.leader))
         else:
             self._pending.add(index, Proposal(term, origin, data))
 
     def _expire(self, now: float) -> None:
-        """Nobody waits for these entries; those that cannot be proposed now become due again."""
+        """Proposes the due expirations. No client waits for them, and rejected ones are retried later."""
         commands = self._timers.due(self._machine.leases, now)
         if commands:
             with suppress(ChangeRefused):
@@ -289,13 +290,13 @@ class Replica:
         self._forwarded.add(self._number, deadline, _Forwarded(client, leader, definite))
         return self._number
 
-    def _answer_from_session(self, proposal: Proposal) -> Answer:
+    def _response_from_session(self, proposal: Proposal) -> Response:
         command = decode(proposal.data)
         last = self._machine.sessions.last(command.session)
         if last is not None and last.seq == command.seq:
-            return command_answer(last.result)
-        detail = "a snapshot has taken the entry's place, and what became of it is not known"
-        return refusal("unavailable", definite=False, leader=self._raft.leader, detail=detail)
+            return command_response(last.result)
+        detail = "a snapshot replaced the entry, so its outcome is unknown"
+        return error_response("unavailable", definite=False, leader=self._raft.leader, detail=detail)
 
     # Reads
 
@@ -307,18 +308,18 @@ class Replica:
             case ReadMode.LEASE:
                 self._lease_read_or_forward(client, read, request.timeout_s, clocks)
             case ReadMode.SEQUENTIAL:
-                self._count(request.mode)
-                self._answer_at(request.min_index, read)
+                self._count_local_read(request.mode)
+                self._serve_read_at(request.min_index, read)
             case ReadMode.STALE:
-                self._count(request.mode)
-                self._answer_at(0, read)
+                self._count_local_read(request.mode)
+                self._serve_read_at(0, read)
 
-    def _count(self, mode: ReadMode) -> None:
-        self.unasked[mode] = self.unasked.get(mode, 0) + 1
+    def _count_local_read(self, mode: ReadMode) -> None:
+        self.local_reads[mode] = self.local_reads.get(mode, 0) + 1
 
     def _linearizable_read(self, read: _WaitingRead, now: float) -> None:
         if self._raft.leader is None:
-            self._answer(read.origin, refusal("no-leader", definite=True))
+            self._respond(read.origin, error_response("no-leader", definite=True))
             return
         self._number += 1
         self._confirming.add(self._number, read.deadline, read)
@@ -329,28 +330,27 @@ class Replica:
         if self._raft.role == Role.LEADER:
             self._lease_read(read, clocks)
         elif leader is None or leader == self._node:
-            self._answer(client, refusal("no-leader", definite=True))
+            self._respond(client, error_response("no-leader", definite=True))
         else:
             number = self._forward(client, leader, read.deadline, definite=True)
             self._reads_out.setdefault(leader, []).append((number, read.query, timeout_s))
 
     def _lease_read(self, read: _WaitingRead, clocks: Clocks) -> None:
-        """On the node that should be the leader. An index confirmed by the lease remains valid while the read waits for
-        it."""
+        """Serves a read under the leader's lease. The index stays valid while the read waits for it to be applied."""
         if self._raft.role != Role.LEADER:
-            self._answer(read.origin, refusal("not-leader", definite=True, leader=self._raft.leader))
+            self._respond(read.origin, error_response("not-leader", definite=True, leader=self._raft.leader))
             return
         index = self._raft.lease_read(clocks.monotonic, clocks.wall)
         if index is None:
-            self._answer(read.origin, refusal("lease-expired", definite=True, leader=self._raft.leader))
+            self._respond(read.origin, error_response("lease-expired", definite=True, leader=self._raft.leader))
         else:
-            self._count(ReadMode.LEASE)
-            self._answer_at(index, read)
+            self._count_local_read(ReadMode.LEASE)
+            self._serve_read_at(index, read)
 
-    def _answer_at(self, index: int, read: _WaitingRead) -> None:
-        """Answers from the state at `index` or later."""
+    def _serve_read_at(self, index: int, read: _WaitingRead) -> None:
+        """Serves the read once `index` is applied."""
         if self._machine.applied >= index:
-            self._answer_now(read)
+            self._serve_read(read)
             return
         self._number += 1
         self._waiting.add(self._number, read.deadline, read)
@@ -361,24 +361,24 @@ class Replica:
         while order and order[0][0] <= self._machine.applied:
             read = self._waiting.pop(heappop(order)[1])
             if read is not None:
-                self._answer_now(read)
+                self._serve_read(read)
 
-    def _answer_now(self, read: _WaitingRead) -> None:
+    def _serve_read(self, read: _WaitingRead) -> None:
         try:
-            answer = read_answer(self._machine.read(read.query), self._machine.applied)
+            response = read_response(self._machine.read(read.query), self._machine.applied)
         except Refused as refused:
-            answer = refusal(str(refused), definite=True, leader=self._raft.leader)
-        self._answer(read.origin, answer)
+            response = error_response(str(refused), definite=True, leader=self._raft.leader)
+        self._respond(read.origin, response)
 
-    # Answers
+    # Responses
 
-    def _answer(self, origin: Origin, answer: Answer) -> None:
+    def _respond(self, origin: Origin, response: Response) -> None:
         if isinstance(origin, Client):
-            self._replies.append(Reply(origin.connection, {"id": origin.id, **answer}))
+            self._replies.append(Reply(origin.connection, {"id": origin.id, **response}))
         else:
-            self._answers_out.setdefault(origin.node, []).append((origin.number, answer))
+            self._responses_out.setdefault(origin.node, []).append((origin.number, response))
 
-    def _status(self, clocks: Clocks) -> Answer:
+    def _status(self, clocks: Clocks) -> Response:
         raft = self._raft
         return {
             "ok": True,

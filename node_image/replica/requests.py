@@ -1,4 +1,4 @@
-"""Clients' requests, validated on arrival (docs/reference/client-protocol.md)."""
+"""Parses and validates client requests (docs/reference/client-protocol.md)."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from .state import Query
 from .transaction import STEPS
 
 MAX_NAME_LENGTH: Final = 1024
-"""In characters, for a key or a session's name."""
+"""The maximum length of a key or session name, in characters."""
 MAX_TIMEOUT_S: Final = 3600.0
 MAX_PARTS: Final = 1000
-"""Keys of a read, steps of a transaction."""
-MOST: Final = (1 << 63) - 1
+"""The maximum number of keys in a read or steps in a transaction."""
+INT64_MAX: Final = (1 << 63) - 1
 
 
 class BadRequest(Exception):
@@ -37,8 +37,8 @@ class Read(NamedTuple):
     timeout_s: float
 
 
-class _Asked(NamedTuple):
-    """A command without its session."""
+class _Payload(NamedTuple):
+    """A command without its session fields."""
 
     operation: Operation
     key: str = ""
@@ -47,10 +47,10 @@ class _Asked(NamedTuple):
 
 
 def parse_command(request: dict[str, Any]) -> Command:
-    """Of an op that is in COMMANDS. Raises BadRequest."""
-    asked = COMMANDS[request["op"]](request)
+    """Parses a request whose op is in COMMANDS. Raises BadRequest."""
+    payload = COMMANDS[request["op"]](request)
     session, seq, opened = _session(request)
-    return Command(asked.operation, session, seq, opened, asked.key, asked.value, asked.second)
+    return Command(payload.operation, session, seq, opened, payload.key, payload.value, payload.second)
 
 
 def parse_read(request: dict[str, Any], default_timeout_s: float) -> Read:
@@ -61,7 +61,7 @@ def parse_read(request: dict[str, Any], default_timeout_s: float) -> Read:
     timeout_s = request.get("timeout_s", default_timeout_s)
     if isinstance(timeout_s, bool) or not isinstance(timeout_s, int | float) or not 0 <= timeout_s <= MAX_TIMEOUT_S:
         raise BadRequest(f"timeout_s must be a number from 0 to {MAX_TIMEOUT_S:.0f}")
-    return Read(_query(request), _MODES[mode], _integer(request, "min_index", default=0, least=0), timeout_s)
+    return Read(_query(request), _MODES[mode], _integer(request, "min_index", default=0, minimum=0), timeout_s)
 
 
 def parse_reconfigure(request: dict[str, Any]) -> Configuration:
@@ -70,14 +70,14 @@ def parse_reconfigure(request: dict[str, Any]) -> Configuration:
 
 
 def parse_transfer(request: dict[str, Any]) -> str:
-    """The requested leader. Raises BadRequest."""
+    """Returns the transfer target. Raises BadRequest."""
     return _name(request, "to")
 
 
 def _node_names(request: dict[str, Any], field: str, *, default: Any = None) -> frozenset[str]:
     names = request.get(field, default)
     if not isinstance(names, list | tuple):
-        raise BadRequest(f"{field} must be a list of nodes' names")
+        raise BadRequest(f"{field} must be a list of node names")
     return frozenset(_checked_name(name, f"each of {field}") for name in names)
 
 
@@ -92,69 +92,69 @@ def _query(request: dict[str, Any]) -> Query:
 # Commands
 
 
-def _write(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.WRITE, _name(request, "key"), _given(request, "value"), _ttl(request))
+def _write(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.WRITE, _name(request, "key"), _required(request, "value"), _ttl(request))
 
 
-def _cas(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.CAS, _name(request, "key"), _given(request, "new"), _given(request, "expected"))
+def _cas(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.CAS, _name(request, "key"), _required(request, "new"), _required(request, "expected"))
 
 
-def _set_add(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.SET_ADD, _name(request, "key"), _element(request, "element"))
+def _set_add(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.SET_ADD, _name(request, "key"), _element(request, "element"))
 
 
-def _set_remove(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.SET_REMOVE, _name(request, "key"), _element(request, "element"))
+def _set_remove(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.SET_REMOVE, _name(request, "key"), _element(request, "element"))
 
 
-def _counter_add(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.COUNTER_ADD, _name(request, "key"), _integer(request, "amount", least=~MOST))
+def _counter_add(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.COUNTER_ADD, _name(request, "key"), _integer(request, "amount", minimum=~INT64_MAX))
 
 
-def _enqueue(request: dict[str, Any]) -> _Asked:
-    element = _given(request, "element")
+def _enqueue(request: dict[str, Any]) -> _Payload:
+    element = _required(request, "element")
     if element is None:
-        raise BadRequest("element must not be null, which is what an empty queue answers")
-    return _Asked(Operation.ENQUEUE, _name(request, "key"), element)
+        raise BadRequest("element must not be null, because null means that the queue is empty")
+    return _Payload(Operation.ENQUEUE, _name(request, "key"), element)
 
 
-def _dequeue(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.DEQUEUE, _name(request, "key"))
+def _dequeue(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.DEQUEUE, _name(request, "key"))
 
 
-def _drain(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.DRAIN, _name(request, "key"))
+def _drain(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.DRAIN, _name(request, "key"))
 
 
-def _acquire(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.ACQUIRE, _name(request, "key"), None, _ttl(request))
+def _acquire(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.ACQUIRE, _name(request, "key"), None, _ttl(request))
 
 
-def _release(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.RELEASE, _name(request, "key"), _integer(request, "token", least=1))
+def _release(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.RELEASE, _name(request, "key"), _integer(request, "token", minimum=1))
 
 
-def _generate(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.GENERATE)
+def _generate(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.GENERATE)
 
 
-def _transact(request: dict[str, Any]) -> _Asked:
-    return _Asked(Operation.TRANSACT, "", [_step(step) for step in _list(request, "steps")])
+def _transact(request: dict[str, Any]) -> _Payload:
+    return _Payload(Operation.TRANSACT, "", [_step(step) for step in _list(request, "steps")])
 
 
 def _step(step: Any) -> list[Any]:
     if not isinstance(step, list) or len(step) != 3:
-        raise BadRequest("each of steps must be a list of three: what, key, value")
+        raise BadRequest("each step must be a list of operation, key and value")
     name, key, argument = step
     if not isinstance(name, str) or name not in STEPS:
-        raise BadRequest(f"the first of each step must be {', '.join(STEPS)}")
+        raise BadRequest(f"a step's operation must be one of {', '.join(STEPS)}")
     if name in ("add", "at-least"):
-        argument = _checked_integer(argument, f"the value of {name}", ~MOST)
+        argument = _checked_integer(argument, f"the value of {name}", ~INT64_MAX)
     return [name, _checked_name(key, "the key of each step"), None if name in ("r", "none") else argument]
 
 
-COMMANDS: Final[dict[str, Callable[[dict[str, Any]], _Asked]]] = {
+COMMANDS: Final[dict[str, Callable[[dict[str, Any]], _Payload]]] = {
     "write": _write,
     "cas": _cas,
     "set-add": _set_add,
@@ -168,7 +168,7 @@ COMMANDS: Final[dict[str, Callable[[dict[str, Any]], _Asked]]] = {
     "generate": _generate,
     "txn": _transact,
 }
-"""Every op that becomes an entry of the log."""
+"""The parser of every op that becomes a log entry."""
 
 
 # Fields
@@ -181,69 +181,69 @@ def _session(request: dict[str, Any]) -> tuple[str, int, int]:
         return "", 0, -1
     return (
         _name(request, "session"),
-        _integer(request, "seq", least=1),
-        _integer(request, "opened", default=-1, least=0),
+        _integer(request, "seq", minimum=1),
+        _integer(request, "opened", default=-1, minimum=0),
     )
 
 
-def _given(request: dict[str, Any], field: str) -> Any:
+def _required(request: dict[str, Any], field: str) -> Any:
     if field not in request:
         raise BadRequest(f"{field} is missing")
     return request[field]
 
 
 def _name(request: dict[str, Any], field: str) -> str:
-    return _checked_name(_given(request, field), field)
+    return _checked_name(_required(request, field), field)
 
 
-def _checked_name(name: Any, what: str) -> str:
+def _checked_name(name: Any, label: str) -> str:
     if not isinstance(name, str) or not 0 < len(name) <= MAX_NAME_LENGTH:
-        raise BadRequest(f"{what} must be a string of 1 to {MAX_NAME_LENGTH} characters")
+        raise BadRequest(f"{label} must be a string of 1 to {MAX_NAME_LENGTH} characters")
     if not name.isascii():
-        _check_text(name, what)
+        _check_text(name, label)
     return name
 
 
-def _check_text(name: str, what: str) -> None:
-    """JSON can contain half a surrogate pair, which cannot be stored or sent as text."""
+def _check_text(name: str, label: str) -> None:
+    """Rejects lone surrogates, which JSON allows but UTF-8 cannot encode."""
     try:
         name.encode()
     except UnicodeEncodeError:
-        raise BadRequest(f"{what} is not text") from None
+        raise BadRequest(f"{label} is not valid Unicode") from None
 
 
-def _integer(request: dict[str, Any], field: str, *, default: int | None = None, least: int) -> int:
+def _integer(request: dict[str, Any], field: str, *, default: int | None = None, minimum: int) -> int:
     if field not in request and default is not None:
         return default
-    return _checked_integer(_given(request, field), field, least)
+    return _checked_integer(_required(request, field), field, minimum)
 
 
-def _checked_integer(number: Any, what: str, least: int) -> int:
-    if isinstance(number, bool) or not isinstance(number, int) or not least <= number <= MOST:
-        raise BadRequest(f"{what} must be an integer of at least {least}, and of 64 bits")
+def _checked_integer(number: Any, label: str, minimum: int) -> int:
+    if isinstance(number, bool) or not isinstance(number, int) or not minimum <= number <= INT64_MAX:
+        raise BadRequest(f"{label} must be a 64-bit integer of at least {minimum}")
     return number
 
 
 def _ttl(request: dict[str, Any]) -> int | None:
-    return _integer(request, "ttl_ms", least=1) if "ttl_ms" in request else None
+    return _integer(request, "ttl_ms", minimum=1) if "ttl_ms" in request else None
 
 
 def _element(request: dict[str, Any], field: str) -> str | int:
-    """Of a set."""
-    element = _given(request, field)
+    """Returns a valid set element."""
+    element = _required(request, field)
     if isinstance(element, bool) or not isinstance(element, str | int):
-        raise BadRequest(f"{field} must be a string or a whole number")
+        raise BadRequest(f"{field} must be a string or an integer")
     if isinstance(element, int):
-        return _checked_integer(element, field, ~MOST)
+        return _checked_integer(element, field, ~INT64_MAX)
     _check_text(element, field)
     return element
 
 
 def _list(request: dict[str, Any], field: str) -> list[Any]:
-    given = _given(request, field)
-    if not isinstance(given, list) or not 1 <= len(given) <= MAX_PARTS:
-        raise BadRequest(f"{field} must be a list of 1 to {MAX_PARTS}")
-    return given
+    items = _required(request, field)
+    if not isinstance(items, list) or not 1 <= len(items) <= MAX_PARTS:
+        raise BadRequest(f"{field} must be a list of 1 to {MAX_PARTS} items")
+    return items
 
 
 _MODES: Final[dict[str, ReadMode]] = {mode.value: mode for mode in ReadMode}

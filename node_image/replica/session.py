@@ -1,27 +1,25 @@
-"""Sessions: why a retry of a write takes effect once (dissertation, section 6.3).
+"""Client sessions, which make a retried write take effect once (dissertation, section 6.3).
 
-A client names its session and numbers the writes in it 1, 2, 3, ..., one at a time. The state machine keeps, for each
-session, the last number and its result. When a numbered command is applied, there are three cases:
+A client names its session and numbers its writes 1, 2, 3, ..., with one in flight at a time. The state machine keeps
+each session's last sequence number and result. When a command is applied, its number is one of:
 
-    its number is         the command
-    above the last        is applied, and its result kept
-    the last              is a retry: it gets the kept result, and changes nothing
-    below the last        is refused, `stale-sequence`: whether it once took effect is no longer known
+    above the last    the command runs, and its result is cached
+    the last          the command is a retry: it returns the cached result and changes nothing
+    below the last    the command fails with `stale-sequence`, since its original outcome is no longer known
 
-Sessions are forgotten only by log position, so that every node forgets the same ones at the same entry: a session not
-used by any of the last `ttl` entries is gone when the next entry is applied.
+Sessions expire by log position only, so every node drops the same sessions at the same entry: a session that none of
+the last `ttl` entries used is gone when the next entry is applied.
 
-**New or forgotten?** A session that is not in the table is either new or forgotten, and applying the retry of a
-forgotten one would make a write happen twice. Two rules distinguish them, by the content of the command itself:
+**New or expired?** An unknown session is either new or expired, and applying a retry from an expired one would
+duplicate a write. The command itself tells them apart:
 
-- With `opened` (a log index that the client learnt before it sent the session's first command; the hello line has
-  one), every command of the session has an index above `opened`. So at an index of at most `opened + ttl` nothing of
-  the session can have been forgotten: unknown means new, whatever its number is. After that the command is refused.
-- Without it, number 1 begins a session, and a higher one is refused. Such a client promises not to retry a session's
-  first command after `ttl` further entries, and to reuse a number after a definite failure.
+- `opened` is a log index that the client learned before the session's first command, for example from the hello line.
+  Every command of the session has a higher index, so the session cannot have expired by `opened + ttl`. Up to there an
+  unknown session is new, whatever its number. Afterwards the command is rejected.
+- Without `opened`, number 1 starts a session and a higher number is rejected. Such a client must not retry its first
+  command after `ttl` further entries, and must reuse a number after a definite failure.
 
-The refusal, `session-expired`, is definite for the attempt that it answers: this entry changed nothing. It says nothing
-about earlier attempts.
+The rejection, `session-expired`, is definite only for that attempt. It says nothing about earlier ones.
 """
 
 from __future__ import annotations
@@ -31,21 +29,21 @@ from typing import Any, NamedTuple
 
 
 class Result(NamedTuple):
-    """The outcome of a command. Sessions keep it, so that a retry gets the first answer."""
+    """The outcome of a command. Sessions cache it, so that a retry gets the original response."""
 
     log_index: int
-    """The index of the entry that took effect (a retry gets the first one's)."""
-    answer: dict[str, Any] | None = None
-    """The fields of the answer besides the index; never changed after creation."""
+    """The index of the entry that took effect. A retry reports the original index."""
+    fields: dict[str, Any] | None = None
+    """The response fields other than the index. They must not be modified."""
     error: str | None = None
-    """The command was refused and changed nothing."""
+    """The error code if the command was rejected, in which case it changed nothing."""
 
 
 class Session(NamedTuple):
     seq: int
     result: Result
     used: int
-    """The index of the last entry that named the session."""
+    """The index of the last entry that used the session."""
 
 
 class Sessions:
@@ -61,8 +59,8 @@ class Sessions:
     def last(self, session: str) -> Session | None:
         return self._sessions.get(session)
 
-    def refuse(self, session: str, seq: int, opened: int, index: int) -> Result | None:
-        """The answer to a command that must not be applied: the kept result or a refusal. None: apply it."""
+    def deduplicate(self, session: str, seq: int, opened: int, index: int) -> Result | None:
+        """Returns the cached result or an error if the command must not be applied, and otherwise None."""
         last = self._sessions.get(session)
         if last is None:
             new = index <= opened + self._ttl_entries if opened >= 0 else seq == 1
@@ -72,11 +70,11 @@ class Sessions:
         self._touch(session, last.seq, last.result, index)
         return last.result if seq == last.seq else Result(index, error="stale-sequence")
 
-    def keep(self, session: str, seq: int, result: Result) -> None:
+    def record(self, session: str, seq: int, result: Result) -> None:
         self._touch(session, seq, result, result.log_index)
 
     def expire(self, index: int) -> None:
-        """Called with every entry's index, before the entry is applied."""
+        """Drops idle sessions. Call this with every entry's index before applying the entry."""
         oldest = index - 1 - self._ttl_entries
         while self._sessions:
             session = next(iter(self._sessions))
@@ -85,7 +83,7 @@ class Sessions:
             del self._sessions[session]
 
     def dump(self) -> list[list[Any]]:
-        return [[name, kept.seq, list(kept.result), kept.used] for name, kept in self._sessions.items()]
+        return [[name, state.seq, list(state.result), state.used] for name, state in self._sessions.items()]
 
     @classmethod
     def load(cls, ttl_entries: int, dumped: Iterable[list[Any]]) -> Sessions:

@@ -1,11 +1,11 @@
-"""The state behind the keys: plain values, objects, and which of them have a time to live.
+"""The key-value state: plain values, objects and their TTLs.
 
-    values     a key's plain value (a register): any JSON value
+    values     a key's plain value (a register), which is any JSON value
     objects    a key's set, counter, queue, list or lock
-    leases     of values and locks that end by themselves: the entry that set their time to live
+    leases     for values and locks with a TTL, the entry that set it
 
-A key is in `values` or in `objects`, never in both; an operation for another type is refused, `wrong-type`. A lease
-names a key of `values`, or a lock that is held. Nothing here uses a clock: a lease ends by an entry (`expiry`).
+A key is in `values` or `objects`, never both, and an operation of another type fails with `wrong-type`. A lease refers
+to a plain value or a held lock. Nothing here reads a clock: leases end through log entries (see `expiry`).
 """
 
 from __future__ import annotations
@@ -18,17 +18,16 @@ from .objects import OBJECTS, Lock, Object, Set
 AnyObject = TypeVar("AnyObject", bound=Object)
 
 Query = str | list[Any]
-"""The subject of a read: a key, or ["keys", key, ...], or ["contains", key, element]."""
+"""What a read returns: a key, ["keys", key, ...] or ["contains", key, element]."""
 
 
 class Refused(Exception):
-    """A command, or a read, that the state does not permit. It has changed nothing. `str(error)` is a word for the
-    reason."""
+    """The state does not permit a command or read, and is unchanged. `str(error)` is the error code."""
 
 
 class Lease(NamedTuple):
     log_index: int
-    """Of the entry that began it, which distinguishes it from later ones of the same key."""
+    """The index of the entry that started the lease, which distinguishes it from later leases on the key."""
     ttl_ms: int
 
 
@@ -37,13 +36,13 @@ class State:
         self.values: dict[str, Any] = {}
         self.objects: dict[str, Object] = {}
         self.leases: dict[str, Lease] = {}
-        self.begun: list[str] = []
-        """Keys whose lease has begun since they were last taken from here. Not part of the state."""
-        self._in_order: list[str] | None = None
-        """The keys of `values`, sorted, once somebody has asked for a range of them."""
+        self.new_leases: list[str] = []
+        """Keys whose lease has started since the list was last taken. This is not replicated state."""
+        self._sorted_keys: list[str] | None = None
+        """The sorted keys of `values`, built on the first range query."""
 
     def read(self, query: Query) -> Any:
-        """None for a key without content. Raises Refused."""
+        """Returns None for a missing key. Raises Refused."""
         if isinstance(query, str):
             found = self.objects.get(query) if self.objects else None
             return self.values.get(query) if found is None else found.value()
@@ -55,11 +54,11 @@ class State:
         return members is not None and element in members.elements
 
     def has_value_in(self, prefix: str) -> bool:
-        """Whether a key that begins with `prefix` has a plain value."""
-        if self._in_order is None:
-            self._in_order = sorted(self.values)
-        for place in range(bisect_left(self._in_order, prefix), len(self._in_order)):
-            key = self._in_order[place]
+        """Returns True if any key that starts with `prefix` has a plain value."""
+        if self._sorted_keys is None:
+            self._sorted_keys = sorted(self.values)
+        for position in range(bisect_left(self._sorted_keys, prefix), len(self._sorted_keys)):
+            key = self._sorted_keys[position]
             if not key.startswith(prefix):
                 return False
             if self.values[key] is not None:
@@ -67,7 +66,7 @@ class State:
         return False
 
     def find(self, key: str, kind: type[AnyObject]) -> AnyObject | None:
-        """The key's object, None if it has no content. Raises Refused if it has something else."""
+        """Returns the key's object, or None if the key is missing. Raises Refused if it has another type."""
         found = self.objects.get(key)
         if isinstance(found, kind):
             return found
@@ -76,34 +75,34 @@ class State:
         return None
 
     def open(self, key: str, kind: type[AnyObject]) -> AnyObject:
-        """The key's object, created if it has no content. Raises Refused if it has something else."""
+        """Returns the key's object, creating it if the key is missing. Raises Refused if it has another type."""
         found = self.find(key, kind)
         if found is None:
             found = self.objects[key] = kind()
         return found
 
     def put(self, key: str, value: Any) -> None:
-        """A plain value, without a time to live. Raises Refused for a key of another type."""
+        """Sets a plain value and clears its TTL. Raises Refused if the key has another type."""
         if self.objects and key in self.objects:
             raise Refused("wrong-type")
-        if self._in_order is not None and key not in self.values:
-            insort(self._in_order, key)
+        if self._sorted_keys is not None and key not in self.values:
+            insort(self._sorted_keys, key)
         self.values[key] = value
         if self.leases:
             self.leases.pop(key, None)
 
     def remove(self, key: str) -> None:
-        """A plain value that is there."""
+        """Removes an existing plain value."""
         del self.values[key]
-        if self._in_order is not None:
-            del self._in_order[bisect_left(self._in_order, key)]
+        if self._sorted_keys is not None:
+            del self._sorted_keys[bisect_left(self._sorted_keys, key)]
 
     def begin_lease(self, key: str, lease: Lease) -> None:
         self.leases[key] = lease
-        self.begun.append(key)
+        self.new_leases.append(key)
 
     def end_lease(self, key: str, index: int) -> None:
-        """Removes what the entry at `index` wrote or acquired, unless something else has replaced it."""
+        """Removes the value or frees the lock that the entry at `index` leased, unless it has been replaced."""
         lease = self.leases.get(key)
         if lease is None or lease.log_index != index:
             return

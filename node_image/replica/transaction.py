@@ -1,16 +1,15 @@
-"""Transactions: steps over several keys in one entry, all of them or none.
+"""Atomic multi-key transactions, each in a single log entry.
 
-    ["r", key, null]        reads a key of any type: its value replaces null in the answer
+    ["r", key, null]        reads a key of any type; the response has its value in place of null
     ["w", key, value]       writes a plain value
-    ["append", key, value]  adds an element at the end of a list
-    ["add", key, amount]    adds a whole number to a counter
-    ["is", key, value]      a condition: the key's plain value is this one (null: it has none)
-    ["none", prefix, null]  a condition: no key that begins with this has a plain value
-    ["at-least", key, n]    a condition: the counter is not below n
+    ["append", key, value]  appends an element to a list
+    ["add", key, amount]    adds an integer to a counter
+    ["is", key, value]      requires the key to have this plain value (null: to have none)
+    ["none", prefix, null]  requires that no key with this prefix has a plain value
+    ["at-least", key, n]    requires the counter to be at least n
 
-Steps are executed in order, each sees the effects of those before it, and nobody sees a state between two of them. If a
-step is refused (a condition that does not hold: `condition-failed`), the steps before it are undone, the last one
-first.
+Steps run in order and each sees the effects of the earlier ones. No other request sees an intermediate state. If a step
+fails (`condition-failed` for a false condition), the earlier steps are undone in reverse order.
 """
 
 from __future__ import annotations
@@ -25,27 +24,26 @@ from .state import Refused, State
 Undo = list[Callable[[], None]]
 Step = Callable[[State, str, Any, Undo], Any]
 
-LEAST: Final = -(1 << 63)
-MOST: Final = (1 << 63) - 1
-"""What a counter can hold."""
+COUNTER_MIN: Final = -(1 << 63)
+COUNTER_MAX: Final = (1 << 63) - 1
 
 
 def transact(state: State, steps: list[list[Any]]) -> list[list[Any]]:
-    """The steps, with what they read. Raises Refused, after restoring the state."""
+    """Returns the steps with the values that they read. Raises Refused after rolling back."""
     undo: Undo = []
     try:
         return [[name, key, STEPS[name](state, key, argument, undo)] for name, key, argument in steps]
     except Refused:
-        for take_back in reversed(undo):
-            take_back()
+        for roll_back in reversed(undo):
+            roll_back()
         raise
 
 
 def add_to_counter(state: State, key: str, amount: int) -> None:
-    """Raises Refused for another type, and for a total that could not be stored."""
+    """Raises Refused if the key has another type or the total would overflow 64 bits."""
     found = state.find(key, Counter)
     total = amount + (found.total if found is not None else 0)
-    if not LEAST <= total <= MOST:
+    if not COUNTER_MIN <= total <= COUNTER_MAX:
         raise Refused("out-of-range")
     state.open(key, Counter).total = total
 
@@ -55,26 +53,26 @@ def _read(state: State, key: str, argument: Any, undo: Undo) -> Any:
 
 
 def _write(state: State, key: str, value: Any, undo: Undo) -> Any:
-    was_there, before, lease = key in state.values, state.values.get(key), state.leases.get(key)
+    existed, before, lease = key in state.values, state.values.get(key), state.leases.get(key)
     state.put(key, value)
 
-    def take_back() -> None:
-        if was_there:
+    def roll_back() -> None:
+        if existed:
             state.values[key] = before
         else:
             state.remove(key)
         if lease is not None:
             state.leases[key] = lease
 
-    undo.append(take_back)
+    undo.append(roll_back)
     return value
 
 
 def _append(state: State, key: str, element: Any, undo: Undo) -> Any:
     new = state.find(key, List) is None
-    grown = state.open(key, List)
-    grown.elements.append(element)
-    undo.append(lambda: state.objects.__delitem__(key) if new else grown.elements.__delitem__(-1))
+    target = state.open(key, List)
+    target.elements.append(element)
+    undo.append(lambda: state.objects.__delitem__(key) if new else target.elements.__delitem__(-1))
     return element
 
 
@@ -83,13 +81,13 @@ def _add(state: State, key: str, amount: Any, undo: Undo) -> Any:
     before = None if found is None else found.total
     add_to_counter(state, key, amount)
 
-    def take_back() -> None:
+    def roll_back() -> None:
         if before is None:
             del state.objects[key]
         else:
             state.open(key, Counter).total = before
 
-    undo.append(take_back)
+    undo.append(roll_back)
     return amount
 
 
@@ -107,11 +105,11 @@ def _none(state: State, prefix: str, argument: Any, undo: Undo) -> Any:
     return argument
 
 
-def _at_least(state: State, key: str, least: Any, undo: Undo) -> Any:
+def _at_least(state: State, key: str, minimum: Any, undo: Undo) -> Any:
     found = state.find(key, Counter)
-    if (0 if found is None else found.total) < least:
+    if (0 if found is None else found.total) < minimum:
         raise Refused("condition-failed")
-    return least
+    return minimum
 
 
 STEPS: Final[dict[str, Step]] = {

@@ -1,4 +1,4 @@
-"""`python3 -m node_image.runtime --config FILE`: one node process."""
+"""`python3 -m node_image.runtime --config FILE`: runs one node."""
 
 from __future__ import annotations
 
@@ -12,19 +12,20 @@ from typing import Final
 
 from .config import BadConfig, read_config
 from .log import set_up_log
-from .server import EXIT_CONFIG, EXIT_DISK, Stop, serve
+from .server import EXIT_CONFIG, EXIT_DISK, FatalError, serve
 
-NEVER_S: Final = 4e9
-"""Threads are never asked to release the interpreter: each does so by itself at every system call, thousands of times a
-second. Waiting for that with a time-out must be avoided. Under libfaketime, such a wait mistakes its deadline, which is
-on the monotonic clock, for one on the wall clock, finds it long past and spins, and the event loop hardly ever runs
-(writes took 300 ms instead of 5). A deadline this far away is in the future on both clocks."""
+SWITCH_INTERVAL_S: Final = 4e9
+"""A thread switch interval that disables forced GIL handoffs, which are unnecessary because every thread makes frequent
+system calls. Under libfaketime, the timed wait for the GIL mistakes its monotonic deadline for a long-past wall-clock
+one and spins, which starves the event loop (writes took 300 ms instead of 5). A deadline this far away is in the future
+on both clocks.
+"""
 
 log = logging.getLogger("node")
 
 
 def fastest_loop() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """uvloop's event loop if it is installed (Debian: python3-uvloop): each request costs less. None: asyncio's."""
+    """Returns uvloop's event loop factory if it is installed (Debian: python3-uvloop), or None for asyncio's."""
     try:
         import uvloop
     except ImportError:
@@ -34,9 +35,9 @@ def fastest_loop() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="node_image.runtime", description="One Raft node.")
+    parser = argparse.ArgumentParser(prog="node_image.runtime", description="Run one Raft node.")
     parser.add_argument("--config", type=Path, required=True, help="JSON, see node_image/runtime/config.py")
-    parser.add_argument("--debug", action="store_true", help="a more talkative log")
+    parser.add_argument("--debug", action="store_true", help="enable debug logging")
     arguments = parser.parse_args()
     set_up_log("?", logging.INFO)
     try:
@@ -46,11 +47,11 @@ def main() -> int:
         return EXIT_CONFIG
     set_up_log(config.node.node, logging.DEBUG if arguments.debug else logging.INFO)
     try:
-        sys.setswitchinterval(NEVER_S)
+        sys.setswitchinterval(SWITCH_INTERVAL_S)
         with asyncio.Runner(loop_factory=fastest_loop()) as runner:
             runner.run(serve(config))
-    except Stop as error:
-        # A disk that fails is no mistake of the node's.
+    except FatalError as error:
+        # CRITICAL is reserved for the node's own failures, and a disk error is not one.
         log.log(logging.ERROR if error.code == EXIT_DISK else logging.CRITICAL, "%s", error)
         return error.code
     return 0

@@ -1,6 +1,6 @@
-"""The clocks that the process reads. CLOCK_MONOTONIC drives everything; faults may change the time of day.
+"""The process's clocks. Timers use CLOCK_MONOTONIC, because faults may change the wall clock.
 
-Either may be libfaketime's, which replaces functions of the C library. Calls that bypass those get the true time.
+libfaketime may skew either clock by replacing C library functions. Calling libc directly gives the true time.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ class _Timespec(ctypes.Structure):
     _fields_ = (("seconds", ctypes.c_long), ("nanoseconds", ctypes.c_long))
 
 
-_LIBRARY: Final = ctypes.CDLL("libc.so.6")
+_LIBC: Final = ctypes.CDLL("libc.so.6")
 
 
 def true_monotonic_ns() -> int:
-    """The kernel's CLOCK_MONOTONIC."""
-    told = _Timespec()
-    _LIBRARY.clock_gettime(time.CLOCK_MONOTONIC, ctypes.byref(told))
-    return int(told.seconds) * 1_000_000_000 + int(told.nanoseconds)
+    """Returns the kernel's CLOCK_MONOTONIC, bypassing libfaketime."""
+    timespec = _Timespec()
+    _LIBC.clock_gettime(time.CLOCK_MONOTONIC, ctypes.byref(timespec))
+    return int(timespec.seconds) * 1_000_000_000 + int(timespec.nanoseconds)

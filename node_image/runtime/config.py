@@ -1,12 +1,12 @@
-"""The configuration file of one node process, in JSON.
+"""Reads the JSON configuration file of a node process.
 
     {"node": "n1", "members": {"n1": "10.0.0.2:7000", "n2": "10.0.0.3:7000"}, "client": "0.0.0.0:8000",
      "peer": "0.0.0.0:7000", "data": "/var/lib/raftstorm", "trace": "/var/log/raftstorm/trace.jsonl",
      "voters": ["n1", "n2"], "bug": null, "election_timeout_s": 0.5}
 
-`members` has the addresses of the nodes' peer ports; this node listens on `client` and `peer`; `data` is a folder and
-`trace` a file (left out: no trace). `voters` are those that vote at the very beginning, the same in every node's file
-(left out: all members). Everything else is a field of `driver.NodeConfig`.
+`members` gives the address of each node's peer port. This node listens on `client` and `peer`. `data` is a directory
+and `trace` an optional file. `voters` lists the initial voters, must be the same on every node, and defaults to all
+members. All other keys are fields of `driver.NodeConfig`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ..driver.config import NodeConfig
 
 
 class BadConfig(Exception):
-    """`str(error)` is one sentence."""
+    """The configuration file is unreadable or invalid."""
 
 
 class Address(NamedTuple):
@@ -53,7 +53,7 @@ def read_config(path: Path) -> ProcessConfig:
     except KeyError as error:
         raise BadConfig(f"the configuration {path} lacks {error.args[0]}") from None
     except (TypeError, ValueError) as error:
-        raise BadConfig(f"the configuration {path} cannot work: {error}") from None
+        raise BadConfig(f"the configuration {path} is invalid: {error}") from None
 
 
 def _process_config(fields: dict[str, Any]) -> ProcessConfig:
@@ -87,7 +87,7 @@ def _members(addresses: Any) -> dict[str, Address]:
 
 
 def parse_address(text: str) -> Address:
-    """`host:port`. Raises ValueError."""
+    """Parses `host:port`. Raises ValueError."""
     host, colon, port = text.rpartition(":")
     if not colon or not host or not port.isdecimal() or int(port) > 65535:
         raise ValueError(f"{text!r} is not an address of the form host:port")

@@ -1,13 +1,12 @@
-"""The data folder: what is written, and what is durable.
+"""File I/O and durability in the data directory.
 
-A `Write` stays in this process's memory. `Sync` passes everything collected to the kernel and calls fdatasync, in a
-separate thread, so that heartbeats continue while the disk works. So a killed process loses exactly what was not
-synced, like a machine without power. (The kernel keeps what it was given when a process is killed: writing early would
-hide every mistake about what must be synced before it is promised.) Snapshots have another thread, so that a large one
-does not delay the log.
+A `Write` stays in this process's memory. `Sync` writes the buffered data and calls fdatasync in a separate thread, so
+heartbeats continue while the disk works. A killed process therefore loses exactly the unsynced data, as in a power
+failure. Writing earlier would hide missing syncs, because the kernel keeps a killed process's writes. Snapshots have
+their own thread, so that a large one does not delay the log.
 
-A failed write or fsync ends the process. After a failed fsync the kernel may have dropped the bytes and report success
-for the next fsync, so a retry makes no sense; recovery reads what the disk really has.
+A failed write or fsync ends the process. After a failed fsync the kernel may drop the data and report success next
+time, so retrying is unsafe. Recovery reads what is really on disk.
 """
 
 from __future__ import annotations
@@ -26,8 +25,7 @@ Job = Callable[[], None]
 
 
 class Worker:
-    """A thread that does one job after another. `failed` is called in the thread with the first OSError; after that no
-    more jobs are done."""
+    """A thread that runs jobs in order. On the first OSError it calls `failed` and stops."""
 
     def __init__(self, name: str, failed: Callable[[OSError], None]) -> None:
         self._jobs: SimpleQueue[Job | None] = SimpleQueue()
@@ -39,7 +37,7 @@ class Worker:
         self._jobs.put(job)
 
     def close(self) -> None:
-        """Returns when all that was submitted is done."""
+        """Waits for all submitted jobs to finish."""
         self._jobs.put(None)
         self._thread.join()
 
@@ -52,51 +50,51 @@ class Worker:
 
 
 class Files:
-    """`synced` and `failed` are called in threads of this object."""
+    """The data directory. The `synced` and `failed` callbacks run in worker threads."""
 
     def __init__(self, folder: Path, synced: Callable[[int], None], failed: Callable[[OSError], None]) -> None:
-        """Raises OSError if the folder does not exist and cannot be created."""
+        """Raises OSError if the directory cannot be created."""
         folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
         self._synced = synced
-        self._gathered: dict[str, bytearray] = {}
+        self._buffers: dict[str, bytearray] = {}
         self._descriptors: dict[str, int] = {}
-        """Of files with appended data; belongs to the log's thread."""
+        """The descriptors of the files being appended to. Only the log thread uses them."""
         self._log = Worker("log", failed)
         self._snapshots = Worker("snapshots", failed)
 
     def read(self) -> dict[str, bytes]:
-        """All files, by name. An unfinished replacement does not count, and is removed."""
+        """Returns the content of every file by name, after deleting unfinished replacements."""
         for unfinished in self._folder.glob("*" + _TEMPORARY):
             unfinished.unlink()
         return {path.name: path.read_bytes() for path in sorted(self._folder.iterdir()) if path.is_file()}
 
     def write(self, file: str, data: bytes) -> None:
-        self._gathered.setdefault(file, bytearray()).extend(data)
+        self._buffers.setdefault(file, bytearray()).extend(data)
 
     def sync(self, file: str, token: int) -> None:
-        """`synced(token)` follows when everything written to the file until now is durable."""
-        data = self._gathered.pop(file, b"")
+        """Calls `synced(token)` once all earlier writes to the file are durable."""
+        data = self._buffers.pop(file, b"")
         self._log.submit(partial(self._append, file, data, token))
 
     def replace(self, file: str, data: bytes, token: int) -> None:
-        """`synced(token)` follows when the file durably has these contents; until then it has the old ones."""
+        """Atomically replaces the file's content and calls `synced(token)` once that is durable."""
         self._snapshots.submit(partial(self._replace, file, data, token))
 
     def remove(self, file: str) -> None:
-        self._gathered.pop(file, None)
+        self._buffers.pop(file, None)
         self._log.submit(partial(self._remove, file))
 
     def truncate(self, file: str, size: int) -> None:
-        """At once: recovery waits for it. Raises OSError."""
+        """Truncates synchronously, because recovery depends on it. Raises OSError."""
         with open(self._folder / file, "r+b") as opened:
             opened.truncate(size)
             os.fsync(opened.fileno())
 
     def close(self) -> None:
-        """Writes and syncs what is left."""
-        while self._gathered:
-            self._log.submit(partial(self._append, *self._gathered.popitem(), None))
+        """Writes and syncs any buffered data, then stops the threads."""
+        while self._buffers:
+            self._log.submit(partial(self._append, *self._buffers.popitem(), None))
         self._log.close()
         self._snapshots.close()
         while self._descriptors:

@@ -1,5 +1,6 @@
-"""Bytes between nodes: frames of a four-byte length and that many bytes. The first frame on a connection names, in
-JSON, the node that dialled; every other one is a message (`driver.wire`).
+"""Framing for peer connections: a four-byte length followed by that many bytes.
+
+The first frame is a JSON greeting that names the dialing node. Every other frame is a message (see `driver.wire`).
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from typing import Final
 
 MAX_FRAME_BYTES: Final = 64 << 20
 VERSION: Final = 2
-"""2: changes of the membership and transfers of the leadership (a vote request says whether it is one)."""
+"""The peer protocol version. Version 2 added membership changes and leadership transfers."""
 
 _LENGTH: Final = Struct(">I")
 
@@ -27,11 +28,11 @@ def greeting(node: str) -> bytes:
     return frame(json.dumps({"raftstorm": VERSION, "node": node}).encode())
 
 
-def greeted(data: bytes) -> str:
-    """The name of the node that dialled. Raises FrameError."""
+def parse_greeting(data: bytes) -> str:
+    """Returns the name of the dialing node. Raises FrameError."""
     try:
-        said = json.loads(data)
-        version, node = said["raftstorm"], said["node"]
+        fields = json.loads(data)
+        version, node = fields["raftstorm"], fields["node"]
     except (ValueError, KeyError, TypeError):
         raise FrameError("not a greeting") from None
     if version != VERSION:
@@ -46,14 +47,14 @@ class FrameReader:
         self._buffer = b""
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The complete frames so far. Raises FrameError for one that is too large."""
+        """Returns the frames that `data` completes. Raises FrameError for an oversized frame."""
         buffer = self._buffer + data if self._buffer else data
         frames: list[bytes] = []
         start = 0
         while len(buffer) - start >= _LENGTH.size:
             (length,) = _LENGTH.unpack_from(buffer, start)
             if length > MAX_FRAME_BYTES:
-                raise FrameError(f"a frame of {length} bytes")
+                raise FrameError(f"a frame of {length} bytes exceeds the limit")
             end = start + _LENGTH.size + length
             if end > len(buffer):
                 break

@@ -1,10 +1,10 @@
-"""Links: the dialled half of the connections between nodes.
+"""Outbound connections to peers.
 
-There is one TCP connection for each direction, and messages flow only from the node that dialled. So a one-way cut
-really affects one direction, provided that it filters by the destination port. (On a shared connection it silences both
-directions as soon as acknowledgements are missing.) Dial attempts are short, and TCP_USER_TIMEOUT ends a connection
-whose bytes are not acknowledged: messages that piled up during a cut are lost, as they should be, instead of arriving
-stale long after it has healed. Whatever cannot be sent now is dropped: Raft sends it again.
+Each direction has its own TCP connection, and only the dialing node sends on it. A one-way partition that filters by
+destination port therefore affects only one direction; on a shared connection, missing ACKs would stall both. Dial
+timeouts are short, and TCP_USER_TIMEOUT closes a connection whose data goes unacknowledged, so messages queued during a
+partition are lost instead of arriving long after it heals. Messages that cannot be sent now are dropped, and Raft
+retransmits them.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ DIAL_TIMEOUT_S: Final = 0.5
 REDIAL_DELAY_S: Final = 0.1
 USER_TIMEOUT_S: Final = 1.5
 MAX_QUEUED_BYTES: Final = 8 << 20
-"""In this process, in addition to the kernel's socket buffer."""
+"""The limit on data queued in this process, in addition to the kernel's socket buffer."""
 
 log = logging.getLogger("peers")
 
 
 class PeerLink(asyncio.Protocol):
-    """Keeps dialling one peer, and sends to it while it is connected."""
+    """Keeps reconnecting to one peer, and sends to it while connected."""
 
     def __init__(self, node: str, peer: str, address: Address) -> None:
         self._greeting = greeting(node)
@@ -40,13 +40,13 @@ class PeerLink(asyncio.Protocol):
         self._reported = False
 
     def send(self, frames: Sequence[bytes]) -> None:
-        """Drops them if the peer is away, or too far behind."""
+        """Sends the frames, or drops them if the peer is disconnected or too far behind."""
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= MAX_QUEUED_BYTES:
             write(transport, b"".join(frames))
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Reconnects until cancelled."""
         try:
             while True:
                 await self._dial()
@@ -56,7 +56,7 @@ class PeerLink(asyncio.Protocol):
                 self._transport.abort()
 
     async def _dial(self) -> None:
-        """One connection, until it is lost."""
+        """Connects and waits until the connection is lost."""
         self._lost.clear()
         loop = asyncio.get_running_loop()
         try:
@@ -68,7 +68,7 @@ class PeerLink(asyncio.Protocol):
             await self._lost.wait()
 
     def _report(self, error: Exception | None) -> None:
-        """Logged once for each time that the peer goes away."""
+        """Logs the error once per outage."""
         if not self._reported:
             log.info("no link to %s (%s:%d): %s", self._peer, *self._address, error or "closed by the peer")
         self._reported = True

@@ -1,6 +1,4 @@
-"""The listening ports: peers' messages and clients' lines, read as they come and passed on at once; the process
-collects them until its turn.
-"""
+"""Inbound peer and client connections. They decode messages and requests and pass them straight to the process."""
 
 from __future__ import annotations
 
@@ -12,12 +10,12 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, NoReturn, cast
 
 from ..driver.wire import WireError, decode
-from .frames import FrameError, FrameReader, greeted
+from .frames import FrameError, FrameReader, parse_greeting
 from .transports import write
 
 MAX_LINE_BYTES: Final = 1 << 20
 KEEPALIVE_IDLE_S: Final = 5
-"""Detects that the other side has vanished without a word."""
+"""The TCP keepalive interval, which detects peers that vanish without closing the connection."""
 
 log = logging.getLogger("peers")
 
@@ -25,10 +23,10 @@ Request = dict[str, Any]
 
 
 class PeerConnection(asyncio.Protocol):
-    """The messages of one peer. Nothing is sent back on this connection."""
+    """A receive-only connection from one peer."""
 
     def __init__(self, peers: dict[str, PeerConnection | None], received: Callable[[str, Any], None]) -> None:
-        """`peers`: every peer's connection; a new one replaces the old one."""
+        """`peers` holds each peer's current connection, which a new one replaces."""
         self._peers = peers
         self._received = received
         self._reader = FrameReader()
@@ -43,23 +41,23 @@ class PeerConnection(asyncio.Protocol):
         try:
             for frame in self._reader.feed(data):
                 if self._peer is None:
-                    self._greet(greeted(frame))
+                    self._register(parse_greeting(frame))
                 else:
                     self._received(self._peer, decode(frame))
         except (FrameError, WireError) as error:
-            log.warning("connection from %s closed: %s", self._peer or "a stranger", error)
+            log.warning("connection from %s closed: %s", self._peer or "an unidentified peer", error)
             self.close()
 
     def connection_lost(self, error: Exception | None) -> None:
         if self._peer is not None and self._peers.get(self._peer) is self:
             self._peers[self._peer] = None
-            log.info("connection from %s is gone: %s", self._peer, error or "closed by the peer")
+            log.info("connection from %s lost: %s", self._peer, error or "closed by the peer")
 
     def close(self) -> None:
         if self._transport is not None:
             self._transport.abort()
 
-    def _greet(self, peer: str) -> None:
+    def _register(self, peer: str) -> None:
         if peer not in self._peers:
             raise FrameError(f"{peer!r} is not a member")
         before, self._peers[peer], self._peer = self._peers[peer], self, peer
@@ -69,7 +67,7 @@ class PeerConnection(asyncio.Protocol):
 
 
 class ClientConnection(asyncio.Protocol):
-    """One client: lines in, lines out."""
+    """A client connection that exchanges JSON lines."""
 
     def __init__(self, hub: ClientHub) -> None:
         self._hub = hub
@@ -88,9 +86,9 @@ class ClientConnection(asyncio.Protocol):
         self._buffer = rest
         for line in lines:
             if line and not line.isspace():
-                self._line(line)
+                self._handle_line(line)
         if len(rest) > MAX_LINE_BYTES:
-            self._refuse(f"a line may have at most {MAX_LINE_BYTES} bytes")
+            self._reject(f"the line exceeds {MAX_LINE_BYTES} bytes")
             self.close()
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -98,7 +96,7 @@ class ClientConnection(asyncio.Protocol):
         self._hub.closed(self._number)
 
     def pause_writing(self) -> None:
-        """The client does not read its answers: stops reading its requests until it does."""
+        """Applies backpressure: stops reading requests until the client reads its responses."""
         if self._transport is not None:
             self._transport.pause_reading()
 
@@ -114,24 +112,24 @@ class ClientConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.close()
 
-    def _line(self, line: bytes) -> None:
+    def _handle_line(self, line: bytes) -> None:
         try:
             request = _decode(line.decode())
         except (ValueError, RecursionError) as error:
-            self._refuse(f"not JSON: {error}")
+            self._reject(f"not JSON: {error}")
             return
         if isinstance(request, dict):
             self._hub.requested(self._number, request)
         else:
-            self._refuse("a request must be a JSON object")
+            self._reject("a request must be a JSON object")
 
-    def _refuse(self, detail: str) -> None:
-        answer = {"id": None, "ok": False, "error": "bad-request", "definite": True, "leader": None, "detail": detail}
-        self.send([answer])
+    def _reject(self, detail: str) -> None:
+        response = {"id": None, "ok": False, "error": "bad-request", "definite": True, "leader": None, "detail": detail}
+        self.send([response])
 
 
 class ClientHub:
-    """All clients, by a number that is never reused."""
+    """The open client connections, by a number that is never reused."""
 
     def __init__(
         self,
@@ -159,7 +157,7 @@ class ClientHub:
         self._closed(number)
 
     def send(self, number: int, responses: Sequence[Request]) -> None:
-        """Does nothing if the client has gone."""
+        """Sends responses, unless the client has disconnected."""
         client = self._clients.get(number)
         if client is not None:
             client.send(responses)
@@ -176,9 +174,9 @@ def keep_alive(transport: asyncio.Transport) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_IDLE_S)
 
 
-def _no_constants(name: str) -> NoReturn:
+def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
-_decode: Final = json.JSONDecoder(parse_constant=_no_constants).decode
+_decode: Final = json.JSONDecoder(parse_constant=_reject_constant).decode
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode

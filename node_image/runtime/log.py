@@ -1,4 +1,4 @@
-"""The log for people, on stderr: one line for each important event, with the time of day as the process sees it."""
+"""The human-readable log on stderr, with timestamps from the process's own wall clock."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ def set_up_log(node: str, level: int) -> None:
 
 
 def log_role(record: dict[str, Any]) -> None:
-    """Logs starts, elections and the end; `record` is one of the trace."""
+    """Logs a trace record if it is a start, a stop or a role change."""
     match record["event"], record["role"]:
         case "role", "follower":
-            leader = record["leader"] or "nobody yet"
+            leader = record["leader"] or "no leader yet"
             _ELECTIONS.info("term %d: follows %s, log ends at %d", record["term"], leader, record["last_index"])
         case "role", role:
             _ELECTIONS.info("term %d: %s, log ends at %d", record["term"], role, record["last_index"])
@@ -32,6 +32,6 @@ def log_role(record: dict[str, Any]) -> None:
             _ELECTIONS.info("%s: term %d, applied %d", event, record["term"], record["applied"])
 
 
-def log_cut(file: str, size: int) -> None:
-    """Only recovery makes a file shorter."""
-    _STORAGE.info("the torn end of %s is cut off at byte %d", file, size)
+def log_truncation(file: str, size: int) -> None:
+    """Logs recovery's truncation of a torn tail."""
+    _STORAGE.info("truncated the torn tail of %s at byte %d", file, size)

@@ -1,8 +1,8 @@
-"""One turn of the process: everything from sockets, disk and clocks is given to the node together, then all effects go
-out together.
+"""The event loop glue: passes inputs to the node in batches and performs the resulting effects.
 
-A callback of the event loop only records its input and requests a turn; the turn comes after all callbacks of the same
-round. So lines that arrive at once share one message to each peer and one sync, without a timer that waits for more.
+An event loop callback only queues its input and schedules a turn, which runs after all callbacks of the same loop
+iteration. Requests that arrive together therefore share one sync and one message to each peer, without a batching
+delay.
 """
 
 from __future__ import annotations
@@ -32,18 +32,17 @@ from .files import Files
 from .frames import frame
 from .links import PeerLink
 from .listeners import ClientHub
-from .log import log_cut, log_role
+from .log import log_role, log_truncation
 from .trace import TraceFile
 
 Input = Callable[[Clocks], list[Effect]]
 
 VERSION: Final = 1
-"""Of the client protocol."""
+"""The client protocol version."""
 
 
 class Process:
-    """Connects the node with everything that carries out its effects. Everything here runs in the event loop's thread,
-    except that `Files` calls `disk_done` from its own."""
+    """Connects the node to its sockets, files and timers. Only `disk_done` is called from other threads."""
 
     def __init__(self, node: Node, links: Mapping[str, PeerLink], trace: TraceFile) -> None:
         self._node = node
@@ -58,34 +57,34 @@ class Process:
         self.clients = ClientHub(self._hello, self.client_requested, self.client_closed)
 
     def start(self, files: Files) -> None:
-        """Raises OSError if the damaged tail that recovery found cannot be cut off."""
+        """Raises OSError if a torn tail cannot be truncated."""
         self._files = files
-        self._carry_out(self._node.start(read_clocks()))
+        self._perform(self._node.start(read_clocks()))
         self._set_timer()
 
     def stop(self) -> None:
-        """Writes the last trace record. Whoever opened the files and sockets closes them."""
-        self._carry_out(self._node.stop(read_clocks()))
+        """Writes the final trace record. The caller closes the files and sockets."""
+        self._perform(self._node.stop(read_clocks()))
         if self._timer is not None:
             self._timer.cancel()
 
     # Inputs
 
     def client_requested(self, connection: int, request: dict[str, Any]) -> None:
-        self._note(lambda clocks: self._node.client_line(connection, request, clocks, more=True))
+        self._enqueue(lambda clocks: self._node.client_line(connection, request, clocks, more=True))
 
     def client_closed(self, connection: int) -> None:
-        self._note(lambda clocks: self._node.client_closed(connection))
+        self._enqueue(lambda clocks: self._node.client_closed(connection))
 
     def peer_sent(self, peer: str, message: PeerMessage) -> None:
-        self._note(lambda clocks: self._node.peer_message(peer, message, clocks, more=True))
+        self._enqueue(lambda clocks: self._node.peer_message(peer, message, clocks, more=True))
 
     def disk_done(self, token: int) -> None:
-        """Called in another thread."""
-        self._loop.call_soon_threadsafe(self._note, lambda clocks: self._node.synced(token, clocks))
+        """Reports a completed sync. This is called from a disk thread."""
+        self._loop.call_soon_threadsafe(self._enqueue, lambda clocks: self._node.synced(token, clocks))
 
-    def _note(self, noted: Input) -> None:
-        self._inputs.append(noted)
+    def _enqueue(self, handle_input: Input) -> None:
+        self._inputs.append(handle_input)
         if not self._turn_is_due:
             self._turn_is_due = True
             self._loop.call_soon(self._turn)
@@ -101,33 +100,33 @@ class Process:
         inputs, self._inputs = self._inputs, []
         clocks = read_clocks()
         effects: list[Effect] = []
-        for noted in inputs:
-            effects += noted(clocks)
+        for handle_input in inputs:
+            effects += handle_input(clocks)
         effects += self._node.settle(clocks)
-        self._carry_out(effects)
+        self._perform(effects)
         self._set_timer()
 
     def _set_timer(self) -> None:
-        """A timer that is too early is left alone: deadlines move on with every turn, and setting a timer costs more
-        than an early check."""
+        """Rearms the timer only if the deadline moved earlier. Deadlines move later on most turns, and a spurious
+        wakeup is cheaper than resetting the timer."""
         deadline = self._node.deadline()
         if deadline >= self._timer_at or deadline == inf:
             return
         if self._timer is not None:
             self._timer.cancel()
         self._timer_at = deadline
-        self._timer = self._loop.call_later(max(0.0, deadline - read_clocks().monotonic), self._time)
+        self._timer = self._loop.call_later(max(0.0, deadline - read_clocks().monotonic), self._on_timer)
 
-    def _time(self) -> None:
+    def _on_timer(self) -> None:
         self._timer, self._timer_at = None, inf
         clocks = read_clocks()
         if clocks.monotonic >= self._node.deadline():
-            self._carry_out(self._node.tick(clocks))
+            self._perform(self._node.tick(clocks))
         self._set_timer()
 
     # Effects
 
-    def _carry_out(self, effects: Sequence[Effect]) -> None:
+    def _perform(self, effects: Sequence[Effect]) -> None:
         frames: dict[str, list[bytes]] = defaultdict(list)
         replies: dict[int, list[dict[str, Any]]] = defaultdict(list)
         records: list[dict[str, Any]] = []
@@ -141,15 +140,15 @@ class Process:
                     records.append(record)
                     log_role(record)
                 case _:
-                    self._carry_out_on_disk(effect)
-        for peer, bundle in frames.items():
-            if (link := self._links.get(peer)) is not None:  # a log may name nodes that this one has no address of
-                link.send(bundle)
+                    self._perform_on_disk(effect)
+        for peer, batch in frames.items():
+            if (link := self._links.get(peer)) is not None:  # the log may name nodes whose address is unknown
+                link.send(batch)
         for connection, responses in replies.items():
             self.clients.send(connection, responses)
         self._trace.write(records)
 
-    def _carry_out_on_disk(self, effect: Effect) -> None:
+    def _perform_on_disk(self, effect: Effect) -> None:
         assert self._files is not None
         match effect:
             case Write(file, data):
@@ -161,5 +160,5 @@ class Process:
             case Remove(file):
                 self._files.remove(file)
             case Truncate(file, size):
-                log_cut(file, size)
+                log_truncation(file, size)
                 self._files.truncate(file, size)

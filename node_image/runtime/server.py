@@ -1,8 +1,7 @@
-"""Start and stop of the process.
+"""Startup and shutdown of the node process.
 
-Exit codes: 0 stopped by a signal; 65 the stored data are corrupt (EX_DATAERR); 74 the disk failed (EX_IOERR); 78 the
-configuration is invalid (EX_CONFIG); 71 a port is not available (EX_OSERR); 70 an error in the node itself
-(EX_SOFTWARE).
+Exit codes: 0 stopped by a signal; 65 corrupt data (EX_DATAERR); 70 internal error (EX_SOFTWARE); 71 port unavailable
+(EX_OSERR); 74 disk failure (EX_IOERR); 78 invalid configuration (EX_CONFIG).
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from .process import Process
 from .trace import TraceFile
 
 EXIT_CORRUPT: Final = 65
-EXIT_MISTAKE: Final = 70
+EXIT_INTERNAL_ERROR: Final = 70
 EXIT_CANNOT_LISTEN: Final = 71
 EXIT_DISK: Final = 74
 EXIT_CONFIG: Final = 78
@@ -36,18 +35,18 @@ EXIT_CONFIG: Final = 78
 log = logging.getLogger("node")
 
 
-class Stop(Exception):
-    """The process must end, with this exit code and this sentence."""
+class FatalError(Exception):
+    """An error that ends the process with the given exit code."""
 
-    def __init__(self, code: int, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, code: int, message: str) -> None:
+        super().__init__(message)
         self.code = code
 
 
 async def serve(config: ProcessConfig) -> None:
-    """Until SIGTERM or SIGINT. Raises Stop."""
+    """Runs the node until SIGTERM or SIGINT. Raises FatalError."""
     stopped = _stop_on_signals()
-    stop_on_mistakes()
+    exit_on_internal_error()
     trace = _open_trace(config)
     links = {
         name: PeerLink(config.node.node, name, address)
@@ -64,7 +63,7 @@ async def serve(config: ProcessConfig) -> None:
         await _listen(stack, config, process)
         dialing = [asyncio.create_task(link.run()) for link in links.values()]
         await stopped.wait()
-        log.info("told to stop")
+        log.info("received a stop signal")
         for task in dialing:
             task.cancel()
 
@@ -76,16 +75,18 @@ def _stop_on_signals() -> asyncio.Event:
     return stopped
 
 
-def stop_on_mistakes() -> None:
-    """An interrupted turn has lost inputs and effects; continuing could report data as durable that were never written.
-    So the process ends, and recovery starts from the durable data."""
+def exit_on_internal_error() -> None:
+    """Exits the process when a callback raises an exception.
+
+    An interrupted turn has lost inputs and effects, so continuing could report unwritten data as durable.
+    """
 
     def handle(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        if "handle" not in context:  # no callback of ours: a connection's trouble
+        if "handle" not in context:  # a connection error, not one of our callbacks
             loop.default_exception_handler(context)
             return
-        log.critical("a mistake of the node's own, it stops: %s", context["message"], exc_info=context.get("exception"))
-        os._exit(EXIT_MISTAKE)
+        log.critical("internal error, exiting: %s", context["message"], exc_info=context.get("exception"))
+        os._exit(EXIT_INTERNAL_ERROR)
 
     asyncio.get_running_loop().set_exception_handler(handle)
 
@@ -94,7 +95,7 @@ def _open_trace(config: ProcessConfig) -> TraceFile:
     try:
         return TraceFile(config.trace)
     except OSError as error:
-        raise Stop(EXIT_DISK, f"cannot write the trace {config.trace}: {error.strerror}") from None
+        raise FatalError(EXIT_DISK, f"cannot write the trace {config.trace}: {error.strerror}") from None
 
 
 def _recover(config: ProcessConfig, links: dict[str, PeerLink], trace: TraceFile) -> tuple[Process, Files]:
@@ -110,7 +111,7 @@ def _recover(config: ProcessConfig, links: dict[str, PeerLink], trace: TraceFile
     try:
         node = Node(config.node, stored, random.Random(), read_clocks())
     except Corrupt as error:
-        raise Stop(EXIT_CORRUPT, f"the node cannot start from what is stored: {config.data}/{error}") from None
+        raise FatalError(EXIT_CORRUPT, f"cannot start from corrupt data: {config.data}/{error}") from None
     process = Process(node, links, trace)
     return process, files
 
@@ -120,18 +121,18 @@ def _disk_errors(config: ProcessConfig) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise Stop(EXIT_DISK, f"cannot use the data folder {config.data}: {error.strerror}") from None
+        raise FatalError(EXIT_DISK, f"cannot use the data directory {config.data}: {error.strerror}") from None
 
 
 def _disk_failed(error: OSError) -> None:
-    """Called in the disk's thread. Nothing may be acknowledged after this, so there is no orderly way out."""
-    log.error("the disk failed, the node stops: %s", error)
+    """Exits immediately from the disk thread, because nothing may be acknowledged after a disk error."""
+    log.error("disk failure, exiting: %s", error)
     os._exit(EXIT_DISK)
 
 
 def _tune_garbage_collection() -> None:
-    """Recovered data and imported modules are permanent, so every later garbage collection skips them. Collections of
-    young objects are rare, since a request's objects are freed by reference counting."""
+    """Freezes recovered data and modules so that collections skip them, and collects less often, since reference
+    counting already frees each request's objects."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 20, 100)
@@ -147,7 +148,9 @@ async def _listen(stack: contextlib.AsyncExitStack, config: ProcessConfig, proce
         try:
             server = await loop.create_server(factory, address.host, address.port, reuse_address=True)
         except OSError as error:
-            raise Stop(EXIT_CANNOT_LISTEN, f"cannot listen on {_shown(address)}: {error.strerror}") from None
+            raise FatalError(
+                EXIT_CANNOT_LISTEN, f"cannot listen on {_format_address(address)}: {error.strerror}"
+            ) from None
         stack.callback(server.close)
     stack.callback(process.clients.close)
 
@@ -156,8 +159,8 @@ def _start(process: Process, files: Files) -> None:
     try:
         process.start(files)
     except OSError as error:
-        raise Stop(EXIT_DISK, f"cannot cut off the torn end of the log: {error}") from None
+        raise FatalError(EXIT_DISK, f"cannot truncate the torn tail of the log: {error}") from None
 
 
-def _shown(address: Address) -> str:
+def _format_address(address: Address) -> str:
     return f"{address.host}:{address.port}"

@@ -1,7 +1,7 @@
-"""The trace file: the node's state over time, for later checks (docs/reference/trace-format.md).
+"""Writes the trace file, which records the node's state for later checks (docs/reference/trace-format.md).
 
-Lines are passed to the kernel as soon as the node creates them, so `kill -9` loses none; they are few
-(`driver.tracer`). `mono` is the true CLOCK_MONOTONIC, even if the node's own is fast or slow.
+Records are infrequent (see `driver.tracer`) and written unbuffered, so `kill -9` loses none. `mono` is the true
+CLOCK_MONOTONIC, even if the node's own clock is skewed.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ log = logging.getLogger("trace")
 
 
 class TraceFile:
-    """Appends, even to the file of an earlier process."""
+    """Appends to the trace, which persists across restarts."""
 
     def __init__(self, path: Path | None) -> None:
-        """None: no trace is wanted. Raises OSError."""
+        """A `path` of None disables tracing. Raises OSError."""
         self._pid = os.getpid()
         self._descriptor: int | None = None
         if path is not None:
@@ -31,7 +31,7 @@ class TraceFile:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o644)
 
     def write(self, records: Sequence[dict[str, Any]]) -> None:
-        """If the trace cannot be written it is given up, with one line in the log: the node is more important."""
+        """Appends records. A write error is logged and disables tracing, but does not stop the node."""
         if self._descriptor is None or not records:
             return
         clocks = {"mono": true_monotonic_ns(), "wall": time.time_ns()}
@@ -39,7 +39,7 @@ class TraceFile:
         try:
             os.write(self._descriptor, ("\n".join(lines) + "\n").encode())
         except OSError as error:
-            log.error("no more trace is written: %s", error.strerror)
+            log.error("tracing disabled after a write error: %s", error.strerror)
             self.close()
 
     def close(self) -> None:

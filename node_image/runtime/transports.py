@@ -1,8 +1,7 @@
-"""Writing to a connection that may have just been closed.
+"""Writes to a connection that may have just been closed.
 
-asyncio drops data written to a closed transport. uvloop raises RuntimeError as soon as the handle is closed, which is
-before the protocol learns of it (`connection_lost` comes in a later round of the loop). Losing these data is normal for
-a lost connection; ending the node because of it would be a mistake.
+asyncio drops data written to a closed transport, but uvloop raises RuntimeError as soon as the handle is closed, one
+loop iteration before `connection_lost`. Losing that data is normal and must not crash the node.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""The formats of the write-ahead log and of snapshots, and recovery from them. Sans-IO: bytes in, effects out.
+"""The write-ahead log and snapshot formats, and crash recovery. Sans-IO: bytes in, effects out.
 
-`recover(files)` says what the files hold; `Storage(recovered)` writes on from there. Read in this order: records,
-payloads, segment, snapshot_file, recovery, storage. docs/reference/storage-format.md describes the bytes."""
+`recover(files)` reads the stored state, and `Storage(recovered)` continues writing from there. Reading order: records,
+payloads, segment, snapshot_file, recovery, storage. docs/reference/storage-format.md specifies the format.
+"""
 
 from .errors import Corrupt
 from .recovery import Recovered, recover

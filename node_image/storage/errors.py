@@ -1,14 +1,14 @@
-"""The errors of recovery."""
+"""The error that recovery raises for corrupt data."""
 
 from __future__ import annotations
 
 
 class Corrupt(Exception):
-    """Stored bytes that were once durable are damaged or missing: the node must not start from them, for it would
-    forget its promises. `offset` is the first unreliable byte."""
+    """Durable data is damaged or missing. The node must not start, since it could forget votes or acknowledged entries.
+    `offset` is the first unreliable byte."""
 
-    def __init__(self, file: str, offset: int, why: str) -> None:
-        super().__init__(f"{file} is damaged at byte {offset}: {why}")
+    def __init__(self, file: str, offset: int, reason: str) -> None:
+        super().__init__(f"{file} is damaged at byte {offset}: {reason}")
         self.file = file
         self.offset = offset
-        self.why = why
+        self.reason = reason

@@ -1,15 +1,13 @@
-"""What the records of the log say, as msgpack.
+"""The msgpack payloads of log records.
 
-| type | name       | payload                                   | meaning |
-|------|------------|-------------------------------------------|---------|
-| 1    | BATCH      | durable                                   | a batch begins; so many bytes of this file were known to be durable when it was written |
-| 2    | HARD_STATE | [term, vote or nil]                       | replaces the one before |
-| 3    | ENTRIES    | [first index, [[term, kind, data], ...]]  | entries from that index on; what was stored from there on is cut |
-| 4    | SNAPSHOT   | [index, term]                             | a snapshot up to there is durable; a log that has not this entry is void |
+    1 BATCH       durable                              starts a batch; this many bytes of the file were durable
+    2 HARD_STATE  [term, vote or nil]                  replaces the previous hard state
+    3 ENTRIES     [first, [[term, kind, data], ...]]   replaces the stored entries from index `first` on
+    4 SNAPSHOT    [index, term]                        marks a durable snapshot; a log without this entry is void
 
-Readers give plain values and raise `Malformed` for a payload that does not have this shape: with a sound checksum that
-is a newer version's or a program's mistake, and never repaired.
-"""  # noqa: E501
+The readers raise `Malformed` for any other shape. With a valid checksum, that indicates a newer format or a bug, so it
+is never repaired.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +29,7 @@ class RecordType(IntEnum):
 
 
 class Malformed(ValueError):
-    """A payload that does not have the form of its type."""
+    """A payload does not have the shape that its record type requires."""
 
 
 def pack(value: Any) -> bytes:
@@ -73,7 +71,7 @@ def hard_state(state: HardState) -> bytes:
 def read_hard_state(payload: bytes) -> HardState:
     term, vote = _require_list(unpack(payload), 2)
     if vote is not None and type(vote) is not str:
-        raise Malformed(f"expected a node's name, found {vote!r}")
+        raise Malformed(f"expected a node name, found {vote!r}")
     return HardState(require_natural(term), vote)
 
 
@@ -92,7 +90,7 @@ def read_entries(payload: bytes) -> list[Entry]:
 def _read_entry(index: int, fields: Any) -> Entry:
     term, kind, data = _require_list(fields, 3)
     if type(data) is not bytes or type(kind) is not int or kind not in EntryKind._value2member_map_:
-        raise Malformed(f"entry {index} is neither of a known kind nor bytes")
+        raise Malformed(f"entry {index} has an unknown kind or invalid data")
     if kind == EntryKind.CONFIGURATION:
         _require_configuration(data)
     return Entry(require_natural(term), index, EntryKind(kind), data)

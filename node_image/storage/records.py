@@ -1,15 +1,15 @@
-"""The framing of one record, and how to find the next sound one behind damage.
+"""Record framing, and the search for the next valid record after damage.
 
     mark 2 bytes | type 1 | length 4 | crc32 4 | payload (`length` bytes)        big-endian
 
-The checksum covers the type, the length, the payload, and the place: the segment's sequence number and the record's
-offset in it. So bytes that were written elsewhere (a stale block, or a client's value that happens to hold a piece of
-a log) never pass for a record here. The mark lets the search behind damage run at the speed of `bytes.find`.
+The checksum covers the type, length and payload, and also the record's location: its segment number and offset. Bytes
+written elsewhere, such as a stale block or a client value that contains part of a log, therefore never pass as a
+record. The mark lets the search run at the speed of `bytes.find`.
 
-**No record holds a sector of zeros.** A lost write reads as zeros, and recovery tells it from other damage by that
-(see `segment`). A payload that holds 512 zeros in a row is therefore stored deflated, shown by the type's top bit. And
-no record begins at the last byte of a sector, which is left zero there: the part of a record that lies in a sector
-has at least two bytes that are not zero, so that no single changed byte looks like a lost write.
+**No record contains a sector of zeros.** A lost write reads as zeros, which is how recovery distinguishes it from other
+damage (see `segment`). A payload with 512 consecutive zeros is therefore deflated, and flagged in the type's top bit.
+Also, no record starts at the last byte of a sector, which is left zero instead. Every sector's part of a record thus
+has at least two non-zero bytes, so one corrupted byte cannot look like a lost write.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SECTOR_BYTES: Final = 512
 
 MARK: Final = b"\xa7\x5c"
 HEAD: Final = struct.Struct(">2sBII")
-_PLACE: Final = struct.Struct(">QQBI")
+_LOCATION: Final = struct.Struct(">QQBI")
 _DEFLATED: Final = 0x80
 _ZEROS: Final = bytes(SECTOR_BYTES)
 
@@ -40,11 +40,11 @@ class Record:
 
 
 def _checksum(sequence: int, offset: int, tag: int, payload: bytes) -> int:
-    return zlib.crc32(payload, zlib.crc32(_PLACE.pack(sequence, offset, tag, len(payload))))
+    return zlib.crc32(payload, zlib.crc32(_LOCATION.pack(sequence, offset, tag, len(payload))))
 
 
 def frame(sequence: int, offset: int, record_type: int, payload: bytes) -> bytes:
-    """The bytes of a record for `offset` of segment `sequence`."""
+    """Encodes a record for `offset` in segment `sequence`."""
     tag = record_type
     if _ZEROS in payload:
         tag, payload = record_type | _DEFLATED, zlib.compress(payload, 1)
@@ -53,12 +53,12 @@ def frame(sequence: int, offset: int, record_type: int, payload: bytes) -> bytes
 
 
 def gap_before_record(offset: int) -> int:
-    """How many zeros precede a record that follows something that ends at `offset`."""
+    """Returns the number of padding bytes (0 or 1) between `offset` and the next record."""
     return int(offset % SECTOR_BYTES == SECTOR_BYTES - 1)
 
 
 def read_record(data: bytes, offset: int, sequence: int) -> Record | None:
-    """The record at `offset`, or None if there is no valid one."""
+    """Returns the record at `offset`, or None if there is no valid one."""
     body = offset + HEAD.size
     if body > len(data):
         return None
@@ -75,7 +75,7 @@ def read_record(data: bytes, offset: int, sequence: int) -> Record | None:
 
 
 def find_record(data: bytes, start: int, sequence: int) -> Record | None:
-    """The first valid record at or after `start`, at any offset."""
+    """Returns the first valid record at or after `start`."""
     at = data.find(MARK, start)
     while at >= 0:
         record = read_record(data, at, sequence)

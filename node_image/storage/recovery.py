@@ -1,13 +1,12 @@
-"""From the files that a crash left behind to what the node knew.
+"""Recovers the node's state from the files that a crash left behind.
 
-The segments are replayed in order; then the snapshot file decides what of the log still stands (`_behind_snapshot`).
-The files must fit together: segments without a gap in their sequence, entries without a gap in their indexes, the
-snapshot at least as new as the log says that one was durable. What does not fit is refused, for then something that
-was durable is gone.
+The segments are replayed in order, and the snapshot then decides which entries remain (`_entries_after_snapshot`).
+Segment numbers and entry indexes must have no gaps, and the snapshot must be at least as new as the log's last marker.
+Any inconsistency means that durable data was lost, so recovery fails.
 
-What is recovered need not be durable: after a kill (not a power failure) the bytes of the last batch are there, in the
-kernel's memory only. The node must sync the log once before anything leaves that depends on it; `Storage.begin` writes
-the batch for that sync.
+Recovered data may not be durable: after a kill, unlike a power failure, the last batch may exist only in the page
+cache. The node must sync the log once before sending anything that depends on it. `Storage` prepares the batch for that
+sync.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from .snapshot_file import SNAPSHOT_FILE, decode_snapshot
 
 @dataclass(slots=True)
 class SegmentInfo:
-    """`last_index`: the highest index of any entry that was ever written to the segment; 0 for none."""
+    """`last_index` is the highest entry index ever written to the segment, or 0."""
 
     sequence: int
     size: int
@@ -41,10 +40,11 @@ class SegmentInfo:
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """`entries` follow the snapshot (or begin at 1) without a gap. `effects` cut a torn tail (and, with a bug, write
-    again what was found there); they come before any other write. The rest is for `Storage` to write on from: the
-    segments that are there, how much of the last one is known to be durable, and the index of the snapshot that the
-    log knows of."""
+    """The recovered state. `entries` follow the snapshot, or start at 1, without a gap.
+
+    `effects` truncate a torn tail and must precede any other write. `Storage` continues from the remaining fields: the
+    existing segments, the durable length of the last one, and the index of the last snapshot marker.
+    """
 
     hard_state: HardState
     snapshot: Snapshot | None
@@ -56,8 +56,8 @@ class Recovered:
 
 
 def recover(files: Mapping[str, bytes]) -> Recovered:
-    """What the files contain; an empty mapping is a node's first start. Files with other names are ignored. Raises
-    Corrupt if bytes that were durable are damaged or missing."""
+    """Recovers from `files`, which is empty on a first start. Unrelated files are ignored. Raises Corrupt if durable
+    data is damaged or missing."""
     snapshot = decode_snapshot(files[SNAPSHOT_FILE]) if SNAPSHOT_FILE in files else None
     replay = _Replay()
     effects: list[Truncate] = []
@@ -72,8 +72,8 @@ def recover(files: Mapping[str, bytes]) -> Recovered:
             effects.append(Truncate(segment_name(sequence), segment.size))
         infos.append(SegmentInfo(sequence, segment.size, replay.run(segment)))
         durable = segment.durable
-    entries = _behind_snapshot(replay, snapshot)
-    hard_state = _at_least(replay.hard_state, snapshot)
+    entries = _entries_after_snapshot(replay, snapshot)
+    hard_state = _with_snapshot_term(replay.hard_state, snapshot)
     return Recovered(hard_state, snapshot, entries, effects, infos, durable, replay.floor)
 
 
@@ -98,8 +98,10 @@ def _check_previous(infos: Sequence[SegmentInfo], segment: Segment) -> None:
 
 @dataclass(slots=True)
 class _Replay:
-    """The log as the records make it: `entries` begin at `base + 1`; `floor` is the highest snapshot marker. `base` is
-    None before the first entry: the segments that are left may begin anywhere below the last snapshot's end."""
+    """The log being rebuilt from records. `entries` start at `base + 1`, and `floor` is the highest snapshot marker.
+
+    `base` is None before the first entry, because the remaining segments may start anywhere below the snapshot.
+    """
 
     hard_state: HardState = field(default_factory=HardState)
     entries: list[Entry] = field(default_factory=list)
@@ -134,7 +136,7 @@ class _Replay:
     def _append(self, run: list[Entry]) -> int:
         first = run[0].index
         if first <= self.floor:
-            raise Malformed(f"entry {first} where a snapshot up to {self.floor} is durable")
+            raise Malformed(f"entry {first} is covered by the snapshot up to {self.floor}")
         if self.base is None or first <= self.base:
             self.base, self.entries = first - 1, []
         kept = first - 1 - self.base
@@ -145,20 +147,20 @@ class _Replay:
         return run[-1].index
 
     def _mark(self, index: int, term: int) -> None:
-        # The same one twice: after a crash it was marked again, and the segment with its first marker, which had been
-        # removed, is back because the folder was not synced.
+        # A marker may repeat: it was rewritten after a crash, and the removed segment with the first marker has
+        # reappeared because the directory was not synced.
         if index < self.floor:
             raise Malformed(f"a snapshot up to {index} is marked after one up to {self.floor}")
         self.floor = index
         if self.base is not None and self.base <= index:
             # Otherwise the segments that held the log around the snapshot have been removed.
-            self.entries = behind(index, term, self.base, self.entries)
+            self.entries = entries_after(index, term, self.base, self.entries)
             self.base = index
 
 
-def behind(index: int, term: int, base: int, entries: list[Entry]) -> list[Entry]:
-    """The entries that follow a snapshot in a log that begins at `base + 1 <= index + 1`. A log that does not hold the
-    snapshot's last entry is void from its first entry on (paper, figure 13, steps 6 and 7)."""
+def entries_after(index: int, term: int, base: int, entries: list[Entry]) -> list[Entry]:
+    """Returns the entries after a snapshot, given a log that starts at `base + 1 <= index + 1`. A log that lacks the
+    snapshot's last entry is discarded entirely (paper, figure 13, steps 6 and 7)."""
     if base + len(entries) < index:
         return []
     if base == index:
@@ -167,20 +169,23 @@ def behind(index: int, term: int, base: int, entries: list[Entry]) -> list[Entry
     return entries[position:] if entries[position - 1].term == term else []
 
 
-def _behind_snapshot(replay: _Replay, snapshot: Snapshot | None) -> list[Entry]:
+def _entries_after_snapshot(replay: _Replay, snapshot: Snapshot | None) -> list[Entry]:
     index = snapshot.index if snapshot else 0
     if replay.floor > index:
-        raise Corrupt(SNAPSHOT_FILE, 0, f"the log knows of a snapshot up to {replay.floor}, here is one up to {index}")
+        raise Corrupt(SNAPSHOT_FILE, 0, f"the log expects a snapshot up to {replay.floor}, not {index}")
     if replay.base is not None and replay.base > index:
         raise Corrupt(SNAPSHOT_FILE, 0, f"entries {index + 1} to {replay.base} are missing")
     if snapshot is None or replay.base is None:
         return replay.entries
-    return behind(index, snapshot.term, replay.base, replay.entries)
+    return entries_after(index, snapshot.term, replay.base, replay.entries)
 
 
-def _at_least(hard_state: HardState, snapshot: Snapshot | None) -> HardState:
-    """A snapshot is durable before the term in which it came. A crash between the two leaves a term below the
-    snapshot's; nothing was answered in the newer term, so it is entered with the vote free."""
+def _with_snapshot_term(hard_state: HardState, snapshot: Snapshot | None) -> HardState:
+    """Raises the term to the snapshot's, with no vote.
+
+    A snapshot becomes durable before the term in which it arrived, so a crash in between leaves an older term. The node
+    cannot have voted in the newer one.
+    """
     if snapshot is None or hard_state.term >= snapshot.term:
         return hard_state
     return HardState(snapshot.term)

@@ -1,9 +1,9 @@
-"""The snapshot file: the newest snapshot, replaced as a whole.
+"""The snapshot file, which holds the latest snapshot and is replaced atomically.
 
     magic 8 bytes | version 2 | length 8 | crc32 4 | payload: msgpack [index, term, voters, outgoing, learners, data]
 
-It is written under another name, synced and renamed (effect `Replace`), so it is never incomplete: any invalid byte in
-it is damage. The checksum covers version, length and payload.
+It is written under a temporary name, synced and renamed (the `Replace` effect), so it is never incomplete and any
+invalid byte is corruption. The checksum covers the version, length and payload.
 """
 
 from __future__ import annotations
@@ -28,7 +28,6 @@ def _checksum(payload: bytes) -> int:
 
 
 def encode_snapshot(snapshot: Snapshot) -> bytes:
-    """The complete content of the file."""
     configuration = snapshot.configuration
     sets = (configuration.voters, configuration.outgoing, configuration.learners)
     payload = pack([snapshot.index, snapshot.term, *(sorted(names) for names in sets), snapshot.data])
@@ -36,15 +35,15 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> Snapshot:
-    """The snapshot in the file's content. Raises Corrupt for anything else."""
+    """Raises Corrupt unless `data` is a valid snapshot file."""
     if len(data) < _HEAD.size:
-        raise Corrupt(SNAPSHOT_FILE, 0, "the header is cut short")
+        raise Corrupt(SNAPSHOT_FILE, 0, "the header is truncated")
     magic, version, length, crc = _HEAD.unpack_from(data)
     if magic != MAGIC or version != VERSION:
-        raise Corrupt(SNAPSHOT_FILE, 0, f"the header is of {magic!r} version {version}")
+        raise Corrupt(SNAPSHOT_FILE, 0, f"unexpected header: {magic!r}, version {version}")
     payload = data[_HEAD.size :]
     if len(payload) != length:
-        raise Corrupt(SNAPSHOT_FILE, 0, f"{length} bytes were written and {len(payload)} are there")
+        raise Corrupt(SNAPSHOT_FILE, 0, f"expected {length} bytes, found {len(payload)}")
     if _checksum(payload) != crc:
         raise Corrupt(SNAPSHOT_FILE, 0, "the checksum does not match")
     try:
@@ -63,5 +62,5 @@ def _read(fields: Any) -> Snapshot:
 
 def _names(value: Any) -> frozenset[str]:
     if type(value) is not list or not all(type(name) is str for name in value):
-        raise Malformed("expected names of nodes")
+        raise Malformed("expected a list of node names")
     return frozenset(value)

@@ -1,12 +1,13 @@
-"""Writing the log: batches, segments, and what can be removed after a snapshot.
+"""Writes the log in batches, rotates segments, and removes those that a snapshot covers.
 
-The rules on which recovery relies (see `segment` and `recovery`):
-- A batch is one write; the caller syncs it before it asks for the next (a node with a bug may do so later: each batch
-  says truthfully how much was durable).
-- A segment is begun only when the previous one is durable, and opens with the hard state, so that any run of newest
-  segments is complete by itself.
-- A segment is removed when a durable snapshot covers every entry in it, oldest first, and only when the newest
-  segment's first batch (with the hard state) is durable.
+Recovery relies on these rules (see `segment` and `recovery`):
+
+- A batch is one write, which the caller syncs before requesting the next. A buggy node may sync later, but each batch
+  still states truthfully how much was durable.
+- A segment is started only when the previous one is durable. It opens with the hard state, so any suffix of the
+  segments is self-contained.
+- Segments are removed oldest first, once a durable snapshot covers all their entries and the newest segment's first
+  batch, with the hard state, is durable.
 - A snapshot marker is written after the snapshot is durable and after every entry that the snapshot covers.
 """
 
@@ -27,28 +28,28 @@ SEGMENT_BYTES: Final = 8 << 20
 
 
 class Storage:
-    """The log's writer. Sans-IO: it returns Write and Remove effects; the caller syncs `file` and reports that."""
+    """The sans-IO log writer. It returns Write and Remove effects; the caller syncs `file` and then calls `synced`."""
 
     def __init__(self, recovered: Recovered, *, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._segment_bytes = segment_bytes
         self._segments = [*recovered.segments] or [SegmentInfo(1, 0)]
         self._durable = recovered.durable
-        """Bytes of the newest segment that are durable; never more than its size."""
+        """The durable length of the newest segment."""
         self._hard_state = recovered.hard_state
         self._written_hard_state = recovered.hard_state
-        """The last one before the collected records."""
+        """The hard state as of the last written batch."""
         self._snapshot_index = recovered.marked_index
         self._records: list[tuple[RecordType, bytes]] = []
         self.stored_bytes = 0
-        """Of all records since the start, before they are deflated."""
+        """The total size of all records since the node started, before compression."""
         self._last_index = 0
-        """The highest index among the gathered entries."""
+        """The highest index among the buffered entries."""
         self._begin(recovered)
 
     def _begin(self, recovered: Recovered) -> None:
-        """The first batch after a start repeats the hard state (so that there is a file to sync), and marks a
-        snapshot that became durable just before the crash: the log behind it may have been void."""
-        self._gather(RecordType.HARD_STATE, payloads.hard_state(self._hard_state))
+        """Buffers the first batch: the hard state, so that there is a file to sync, and the marker of a snapshot that
+        became durable just before the crash and may have voided the log."""
+        self._buffer(RecordType.HARD_STATE, payloads.hard_state(self._hard_state))
         if recovered.snapshot is not None and recovered.snapshot.index > recovered.marked_index:
             self.mark_snapshot(recovered.snapshot.index, recovered.snapshot.term)
 
@@ -58,8 +59,7 @@ class Storage:
         return self._segments[-1].file
 
     @property
-    def gathered(self) -> bool:
-        """Whether there is anything for the next batch."""
+    def has_buffered_records(self) -> bool:
         return bool(self._records)
 
     @property
@@ -67,29 +67,30 @@ class Storage:
         return self._durable < self._segments[-1].size
 
     def append(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Collects them for the next batch. The entries' indexes are consecutive; stored entries from the first one on
-        are cut."""
+        """Buffers records for the next batch. The entries are consecutive and replace stored ones from the first on."""
         if hard_state is not None:
             self._hard_state = hard_state
-            self._gather(RecordType.HARD_STATE, payloads.hard_state(hard_state))
+            self._buffer(RecordType.HARD_STATE, payloads.hard_state(hard_state))
         if entries:
             self._last_index = max(self._last_index, entries[-1].index)
-            self._gather(RecordType.ENTRIES, payloads.entries(entries))
+            self._buffer(RecordType.ENTRIES, payloads.entries(entries))
 
     def mark_snapshot(self, index: int, term: int) -> None:
-        """A snapshot is durable, and every entry that it covers has been appended or never will be. One that is older
-        than the last is no longer needed (it was being stored when a newer one was received)."""
+        """Buffers the marker of a durable snapshot, whose entries must all have been appended or never will be.
+
+        An older snapshot is ignored: it was still being stored when a newer one arrived.
+        """
         if index <= self._snapshot_index:
             return
         self._snapshot_index = index
-        self._gather(RecordType.SNAPSHOT, payloads.snapshot(index, term))
+        self._buffer(RecordType.SNAPSHOT, payloads.snapshot(index, term))
 
-    def _gather(self, record_type: RecordType, payload: bytes) -> None:
+    def _buffer(self, record_type: RecordType, payload: bytes) -> None:
         self.stored_bytes += len(payload)
         self._records.append((record_type, payload))
 
     def write(self) -> Write:
-        """Everything collected, as one batch at the end of `file` (which may be a new one)."""
+        """Returns the buffered records as one batch at the end of `file`, which may be a new segment."""
         assert self._records
         segment = self._segments[-1]
         if segment.size >= self._segment_bytes and not self.unsynced:
@@ -124,11 +125,11 @@ class Storage:
         return segment_header(segment.sequence, previous[0] if previous else 0)
 
     def synced(self) -> list[Remove]:
-        """Everything written is durable. Returns what may be removed now."""
+        """Marks all writes as durable and returns the effects that remove obsolete segments."""
         self._durable = self._segments[-1].size
-        return self._release()
+        return self._remove_obsolete()
 
-    def _release(self) -> list[Remove]:
+    def _remove_obsolete(self) -> list[Remove]:
         removed: list[Remove] = []
         if self._snapshot_index == 0:
             return removed

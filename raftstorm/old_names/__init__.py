@@ -42,13 +42,14 @@ def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
     return None
 
 
-def same_module(name: str) -> ModuleSpec | None:
-    """Returns a spec that imports the current module under an earlier name."""
-    spec = util.find_spec(current_module(name))
+def same_module(name: str, target: str | None = None) -> ModuleSpec | None:
+    """Returns a spec that imports `target`, by default the current module, under an earlier name."""
+    target = target or current_module(name)
+    spec = util.find_spec(target)
     if spec is None:
         return None
     is_package = spec.submodule_search_locations is not None
-    return ModuleSpec(name, _RedirectingLoader(), is_package=is_package)  # type: ignore[arg-type]
+    return ModuleSpec(name, _RedirectingLoader(target), is_package=is_package)  # type: ignore[arg-type]
 
 
 class _AliasingLoader(SourceFileLoader):
@@ -58,14 +59,17 @@ class _AliasingLoader(SourceFileLoader):
 
 
 class _RedirectingLoader:
+    def __init__(self, target: str) -> None:
+        self._target = target
+
     def create_module(self, spec: ModuleSpec) -> None:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
         # An import returns whatever is in sys.modules afterwards, so the empty placeholder is discarded.
-        sys.modules[module.__name__] = import_module(current_module(module.__name__))
+        sys.modules[module.__name__] = import_module(self._target)
 
     def get_code(self, name: str) -> CodeType | None:
         """Supports `python -m` with an earlier name."""
-        spec = util.find_spec(current_module(name))
+        spec = util.find_spec(self._target)
         return None if spec is None else spec.loader.get_code(spec.name)  # type: ignore[union-attr]

@@ -16,7 +16,6 @@ from raftstorm.node_image.driver.tracer import CHECKPOINT_ENTRIES, Tracer
 from raftstorm.node_image.raft import ChangeRefused, Entry, EntryKind, Notice, NotLeader, Raft, ReadState, Role
 from raftstorm.node_image.raft.configurations import encode_configuration
 from raftstorm.node_image.replica import Replica
-from raftstorm.node_image.replica.answers import refusal
 from raftstorm.node_image.replica.command import Command, Operation, encode
 
 READ_BARRIER: Final = encode(Command(Operation.WRITE, "", 0, -1, "read-barrier", None))
@@ -66,8 +65,8 @@ class HostedStateMachine(Replica):
         self.reads([ReadState(context, index)])
 
     def refuse_while_starting(self, connection: int, request: dict[str, Any]) -> Effect:
-        response = refusal("unavailable", definite=True, detail="the node is starting")
-        return Reply(connection, {"id": request.get("id"), **response})
+        error = {"error": "unavailable", "definite": True, "leader": None, "detail": "the node is starting"}
+        return Reply(connection, {"id": request.get("id"), "ok": False, **error})
 
     def abandon_transfer(self) -> None:
         self.noticed([Notice.TRANSFER_ABANDONED])

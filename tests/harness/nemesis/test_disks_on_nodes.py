@@ -36,7 +36,7 @@ from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one
 WHY_NOT = faulty_disk.why_not()
 here = pytest.mark.skipif(WHY_NOT is not None, reason=f"no disks that can fail: {WHY_NOT}")
 
-CORRUPT, DISK_FAILED = "cannot start from what is stored", "the disk failed, the node stops"
+CORRUPT, DISK_FAILED = "cannot start from corrupt data", "disk failure, exiting"
 THREE = NAMES[:3]
 SMALL_FILES: dict[str, Any] = {"segment_bytes": 2 << 10, "snapshot_every_entries": 60, "trailing_entries": 10}
 
@@ -169,7 +169,7 @@ async def unreadable(site: Site) -> None:
     assert begun.keys() == {"n2", "n3"}
     for told in begun.values():
         assert told["starts"] is False
-        assert "cannot use the data folder" in told["refuses"]
+        assert "cannot use the data directory" in told["refuses"]
     assert not (await site.able.disks.verify_healed()).effective  # type: ignore[union-attr]
     proven(await damage.end(FAULT, site.able))
 
@@ -250,7 +250,7 @@ async def torn_sync(site: Site) -> None:
     async with site.work():
         name, left = await torn_log(site)
         outage = Outage((name,))
-        cut = f"the torn end of wal-0000000001 is cut off at byte {left['size']}\n"
+        cut = f"truncated the torn tail of wal-0000000001 at byte {left['size']}\n"
         assert cut not in await log_of(site, name)
         proven(await outage.end(FAULT, site.able))
         assert cut in await log_of(site, name)

@@ -48,7 +48,7 @@ def test_an_entry_of_the_catalogue_is_whole(bug: Bug) -> None:
 def test_the_catalogue_is_in_the_order_of_its_groups_and_has_no_other_mistakes() -> None:
     groups = [bug.group for bug in BUGS.values()]
     assert groups == sorted(groups, key=GROUPS.index)
-    assert {name for _, name in variants._MISTAKES} == set(BUGS) == set(SCENES)
+    assert {name for _, name in variants._VARIANTS} == set(BUGS) == set(SCENES)
 
 
 @pytest.mark.parametrize("right", [Log, Raft, Replica, GroupCommit, recover])
@@ -58,7 +58,7 @@ def test_without_a_bug_the_code_is_the_right_one_itself(right: object) -> None:
 
 
 def test_two_bugs_at_one_place_are_refused() -> None:
-    with pytest.raises(AssertionError, match="two bugs at the same place: forget-term, forget-vote"):
+    with pytest.raises(AssertionError, match="two bugs replace the same code: forget-term, forget-vote"):
         Pump(bugs=["forget-vote", "forget-term"])
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from raftstorm.node_image.disk.changes import Change, Resize
-from raftstorm.node_image.disk.names import Inode
+from raftstorm.node_image.disk.namespace import Inode
 
 
 @dataclass

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 
 from raftstorm.node_image.disk.damage import damage, repair
-from raftstorm.node_image.disk.names import Inode
+from raftstorm.node_image.disk.namespace import Inode
 from raftstorm.node_image.disk.volume import ROOT, Node, Volume
 from tests.node_image.disk.memory import MemoryStore
 
@@ -27,7 +27,7 @@ def volume() -> Volume:
 
 
 def make(disk: Volume, name: bytes, folder: Inode = ROOT) -> Inode:
-    return disk.make(folder, name, Node(stat.S_IFREG | 0o644))
+    return disk.create(folder, name, Node(stat.S_IFREG | 0o644))
 
 
 def sync(disk: Volume, inode: Inode) -> None:
@@ -136,7 +136,7 @@ class Storm(RuleBasedStateMachine):
     @rule(seed=SEEDS, tear=st.booleans())
     def lose_power(self, seed: int, tear: bool) -> None:
         outage = self.disk.lose_power(Random(seed), tear=tear)
-        tree = dict(self.disk.listed(ROOT))
+        tree = dict(self.disk.entries(ROOT))
         assert tree in self.trees, "names as they never were together"
         assert outage.names or tree == self.trees[-1], "a change of names went, and nobody said so"
         for inode in tree.values():
@@ -150,7 +150,7 @@ class Storm(RuleBasedStateMachine):
 
     @invariant()
     def processes_see_what_was_done(self) -> None:
-        assert dict(self.disk.listed(ROOT)) == self.tree
+        assert dict(self.disk.entries(ROOT)) == self.tree
         for inode in self.tree.values():
             assert content(self.disk, inode) == self.contents[inode]
             assert self.disk.node(inode).size == len(self.contents[inode])
@@ -175,7 +175,7 @@ def outcomes(doing: Callable[[Volume], object], seeds: int = 40) -> set[tuple[tu
         disk = volume()
         doing(disk)
         disk.lose_power(Random(seed))
-        found.add(tuple((name, content(disk, inode)) for name, inode in disk.listed(ROOT)))
+        found.add(tuple((name, content(disk, inode)) for name, inode in disk.entries(ROOT)))
     return found
 
 
@@ -228,7 +228,7 @@ def test_a_folder_whose_sync_failed_is_as_it_was() -> None:
     durable(disk, b"a", b"x")
     disk.rename(ROOT, b"a", ROOT, b"b")
     disk.fail_sync(ROOT)
-    assert [name for name, _ in disk.listed(ROOT)] == [b"a"]
+    assert [name for name, _ in disk.entries(ROOT)] == [b"a"]
 
 
 def test_an_open_file_without_a_name_is_there_until_it_is_closed() -> None:
@@ -248,7 +248,7 @@ def test_an_open_file_without_a_name_is_there_until_it_is_closed() -> None:
 
 def test_folders_go_with_what_is_in_them() -> None:
     disk = volume()
-    folder = disk.make(ROOT, b"d", Node(stat.S_IFDIR | 0o755))
+    folder = disk.create(ROOT, b"d", Node(stat.S_IFDIR | 0o755))
     make(disk, b"f", folder)
     disk.sync_folder(folder)
     with pytest.raises(OSError, match="not empty"):
@@ -266,7 +266,7 @@ def test_a_flipped_bit_is_one_bit_and_can_be_put_back() -> None:
     inode = durable(disk, b"1", b"first")
     done = damage(disk, "1", 3, 1)
     assert content(disk, inode) == b"firqt"
-    assert done.words() == {"file": "1", "byte": 3, "was": ord("s"), "is": ord("q")}
+    assert done.to_json() == {"file": "1", "byte": 3, "was": ord("s"), "is": ord("q")}
     assert repair(disk, done)
     assert content(disk, inode) == b"first"
 
@@ -277,7 +277,7 @@ def test_a_file_that_ends_too_soon_can_be_made_whole(byte: int) -> None:
     inode = durable(disk, b"1", b"first")
     done = damage(disk, "1", byte, None)
     assert content(disk, inode) == b"first"[:byte]
-    assert done.words() == {"file": "1", "size_bytes": byte, "lost_bytes": 5 - byte}
+    assert done.to_json() == {"file": "1", "size_bytes": byte, "lost_bytes": 5 - byte}
     assert repair(disk, done)
     assert content(disk, inode) == b"first"
 

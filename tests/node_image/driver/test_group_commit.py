@@ -56,8 +56,8 @@ class Disk:
     def finish(self, effects: list[Effect]) -> Snapshot | None:
         return self.log.synced(token(effects))[1]
 
-    def settled(self) -> list[int]:
-        return [done.number for done in self.log.settled()]
+    def take_durable(self) -> list[int]:
+        return [done.number for done in self.log.take_durable()]
 
     def stored(self) -> list[int]:
         return [entry.index for entry in recover(self.files).entries]
@@ -68,9 +68,9 @@ def test_a_ready_is_settled_by_its_sync_and_not_before() -> None:
     disk.log.submit(ready(1, entry=1))
     effects = disk.flush()
     assert kinds(effects) == ["Write", "Sync"]
-    assert disk.settled() == []
+    assert disk.take_durable() == []
     disk.finish(effects)
-    assert disk.settled() == [1]
+    assert disk.take_durable() == [1]
 
 
 def test_what_gathers_while_a_sync_runs_shares_the_next_one() -> None:
@@ -81,11 +81,11 @@ def test_what_gathers_while_a_sync_runs_shares_the_next_one() -> None:
         disk.log.submit(ready(number, entry=number))
         assert disk.flush() == []
     disk.finish(first)
-    assert disk.settled() == [1]
+    assert disk.take_durable() == [1]
     second = disk.flush()
     assert kinds(second) == ["Write", "Sync"]
     disk.finish(second)
-    assert disk.settled() == [2, 3, 4]
+    assert disk.take_durable() == [2, 3, 4]
     assert disk.stored() == [1, 2, 3, 4]
 
 
@@ -93,15 +93,15 @@ def test_a_ready_that_stores_nothing_is_settled_at_once_when_all_before_it_is_du
     disk = Disk()
     disk.log.submit(ready(1))
     assert disk.flush() == []
-    assert disk.settled() == [1]
+    assert disk.take_durable() == [1]
     disk.log.submit(ready(2, term=3))
     effects = disk.flush()
     disk.log.submit(ready(3))
     assert disk.flush() == []
-    assert disk.settled() == []
+    assert disk.take_durable() == []
     disk.finish(effects)
     disk.flush()
-    assert disk.settled() == [2, 3]
+    assert disk.take_durable() == [2, 3]
 
 
 def test_a_received_snapshot_is_durable_before_anything_behind_it_is_written() -> None:
@@ -114,13 +114,13 @@ def test_a_received_snapshot_is_durable_before_anything_behind_it_is_written() -
     disk.finish(before)
     install = disk.flush()
     assert kinds(install) == ["Replace"]
-    assert disk.settled() == [1]
+    assert disk.take_durable() == [1]
     assert disk.flush() == []
     assert disk.finish(install) is None
     behind = disk.flush()
     assert kinds(behind) == ["Write", "Sync"]
     disk.finish(behind)
-    assert disk.settled() == [2, 3]
+    assert disk.take_durable() == [2, 3]
     recovered = recover(disk.files)
     assert (recovered.snapshot and recovered.snapshot.index, disk.stored(), recovered.hard_state.term) == (7, [8], 2)
 
@@ -139,7 +139,7 @@ def test_an_own_snapshot_goes_beside_the_syncs() -> None:
     assert disk.finish(replace) is own
     assert not disk.log.busy_with_snapshot
     disk.finish(later)
-    assert disk.settled() == [1, 2]
+    assert disk.take_durable() == [1, 2]
     marker = disk.flush()
     assert kinds(marker) == ["Write", "Sync"]
     assert disk.stored() == [2]
@@ -166,10 +166,10 @@ def test_with_the_bug_readys_settle_at_once_and_syncs_come_late() -> None:
     disk = Disk("ack-before-sync")
     disk.log.submit(ready(1, entry=1))
     assert kinds(disk.flush(10.0)) == ["Write"]
-    assert disk.settled() == [1]
+    assert disk.take_durable() == [1]
     assert disk.log.deadline() == 12.0
     disk.log.submit(ready(2, entry=2))
     assert kinds(disk.flush(11.9)) == ["Write"]
-    assert disk.settled() == [2]
+    assert disk.take_durable() == [2]
     assert kinds(disk.flush(12.0)) == ["Sync"]
     assert disk.log.deadline() == float("inf")

@@ -283,7 +283,7 @@ def test_a_snapshot_is_made_every_so_many_bytes() -> None:
         ({"snapshot_every_entries": 0}, "must be positive"),
         ({"heartbeat_interval_s": 1.0}, "below election_timeout_s"),
         ({"session_ttl_entries": 0}, "must be positive"),
-        ({"bug": "no-such-bug"}, "there is no bug no-such-bug"),
+        ({"bug": "no-such-bug"}, "unknown bug no-such-bug"),
     ],
 )
 def test_a_configuration_that_cannot_work_is_refused(wrong: dict[str, Any], why: str) -> None:

@@ -66,10 +66,10 @@ def test_merge(
         (0, 9, (0, 0)),
     ],
 )
-def test_last_not_above(index: int, term: int, expected: tuple[int, int]) -> None:
+def test_find_conflict_hint(index: int, term: int, expected: tuple[int, int]) -> None:
     """The place to try next after a conflict (5.3). The log: index 2 is a snapshot's end, of term 2."""
     log = Log(2, 2, entries(3, 4, 4, 4, 6, 6))
-    assert log.last_not_above(index, term) == expected
+    assert log.find_conflict_hint(index, term) == expected
 
 
 @pytest.mark.parametrize(
@@ -94,16 +94,16 @@ def test_a_tail_keeps_both_limits(max_entries: int, max_bytes: int, before: int)
 def test_what_is_cut_is_handed_out_again() -> None:
     log = Log(0, 0, entries(1, 1))
     log.append(entries(2, 1, 1))
-    assert log.take_unhanded() == entries(2, 1, 1)
+    assert log.take_unstable() == entries(2, 1, 1)
     log.merge(1, 1, entries(2, 2))
-    assert log.take_unhanded() == entries(2, 2)
-    assert log.take_unhanded() == ()
+    assert log.take_unstable() == entries(2, 2)
+    assert log.take_unstable() == ()
 
 
 def test_compaction_keeps_what_was_not_handed_out_and_the_term_at_the_edge() -> None:
     log = Log(0, 0, ())
     log.append(entries(1, 1, 1, 2))
-    log.take_unhanded()
+    log.take_unstable()
     log.append(entries(4, 3))
     log.commit_to(4)
     log.take_committed()

@@ -18,7 +18,7 @@ from raftstorm.node_image.raft import (
     Role,
     Snapshot,
 )
-from raftstorm.node_image.raft.catch_up import MAX_ROUNDS, PATIENCE, CatchUp
+from raftstorm.node_image.raft.catch_up import MAX_ROUNDS, STALL_TIMEOUTS, CatchUp
 from raftstorm.node_image.raft.configurations import Configurations, decode_configuration, encode_configuration
 from raftstorm.node_image.raft.messages import (
     AppendAccepted,
@@ -307,7 +307,7 @@ def test_only_a_leader_changes_the_configuration() -> None:
         pump.reconfigure("n2", "12")
     with pytest.raises(ValueError, match="at least one voter"):
         pump.reconfigure("n1", "")
-    with pytest.raises(ValueError, match="a voter and a learner"):
+    with pytest.raises(ValueError, match="both voter and learner"):
         pump.reconfigure("n1", "12", "2")
 
 
@@ -405,11 +405,11 @@ def test_a_learner_that_does_not_move_is_given_up() -> None:
     progress.match = 0
     state = pump.nodes["n1"]._state
     for _ in range(3):
-        state.now += 0.9 * PATIENCE * T
+        state.now += 0.9 * STALL_TIMEOUTS * T
         progress.offset += 1
         assert not catch_up.is_done()
         assert not catch_up.has_failed()
-    state.now += 1.1 * PATIENCE * T
+    state.now += 1.1 * STALL_TIMEOUTS * T
     assert catch_up.has_failed()
 
 

@@ -48,7 +48,7 @@ def test_compaction_keeps_a_tail_for_followers_slightly_behind() -> None:
 
 def test_what_is_not_applied_cannot_be_compacted() -> None:
     pump = Pump()
-    with pytest.raises(ValueError, match="beyond what is applied"):
+    with pytest.raises(ValueError, match="past the applied index"):
         pump.nodes["n1"].compact(Snapshot(1, 1, pump.configuration, b""))
 
 

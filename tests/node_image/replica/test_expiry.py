@@ -7,7 +7,7 @@ import random
 import pytest
 
 from raftstorm.node_image.replica.command import decode
-from raftstorm.node_image.replica.expiry import AGAIN_S, MOST_AT_ONCE, Timers
+from raftstorm.node_image.replica.expiry import MAX_BATCH, RETRY_S, Timers
 from raftstorm.node_image.replica.state import Lease
 
 
@@ -38,10 +38,10 @@ def test_a_shorter_lease_ends_sooner() -> None:
 
 
 def test_many_at_once_come_in_turns() -> None:
-    leases = {f"k{number}": Lease(number, 5) for number in range(1, MOST_AT_ONCE + 11)}
+    leases = {f"k{number}": Lease(number, 5) for number in range(1, MAX_BATCH + 11)}
     timers = Timers()
     timers.restart(leases, 0.0)
-    assert len(timers.due(leases, 1.0)) == MOST_AT_ONCE
+    assert len(timers.due(leases, 1.0)) == MAX_BATCH
     assert timers.deadline <= 1.0
     assert len(timers.due(leases, 1.0)) == 10
 
@@ -67,4 +67,4 @@ def test_against_a_plain_list(seed: int) -> None:
         assert timers.deadline <= min(due.values(), default=float("inf"))
         assert set(ended(timers, leases, now)) == expected
         for key, _ in expected:
-            due[key] = now + AGAIN_S
+            due[key] = now + RETRY_S

@@ -11,9 +11,9 @@ import pytest
 
 from raftstorm.node_image.raft import Entry, EntryKind
 from raftstorm.node_image.replica import StateMachine
-from raftstorm.node_image.replica.answers import command_answer
 from raftstorm.node_image.replica.command import Command, Operation, encode
 from raftstorm.node_image.replica.requests import BadRequest, parse_command, parse_read
+from raftstorm.node_image.replica.responses import command_response
 from raftstorm.node_image.replica.state import Lease, Refused, State
 
 MOST = (1 << 63) - 1
@@ -32,7 +32,7 @@ class Told:
         entry = Entry(1, self.machine.applied + 1, EntryKind.COMMAND, encode(command))
         result = self.machine.apply(entry)
         assert result is not None
-        return command_answer(result)
+        return command_response(result)
 
     def ask(self, request: Request) -> Any:
         """What the answer says beside the index; the word of a refusal."""

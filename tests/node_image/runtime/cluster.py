@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from raftstorm.node_image.raftctl import NoAnswer, Unreachable, ask
+from raftstorm.node_image.raftctl import NoResponse, Unreachable, send_request
 
 DEADLINE_S = 30.0
 PAUSE_S = 0.01
@@ -77,13 +77,13 @@ class NodeProcess:
         return self._process is not None
 
     def ask(self, op: str, **fields: Any) -> dict[str, Any]:
-        """Raises Unreachable, NoAnswer."""
-        return ask(self.host, self.port, {"op": op, **fields}, DEADLINE_S)
+        """Raises Unreachable, NoResponse."""
+        return send_request(self.host, self.port, {"op": op, **fields}, DEADLINE_S)
 
     def status(self) -> dict[str, Any] | None:
         try:
             return self.ask("status")
-        except (Unreachable, NoAnswer):
+        except (Unreachable, NoResponse):
             return None
 
     def connect(self) -> socket.socket:

@@ -6,7 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftstorm.node_image.runtime.frames import MAX_FRAME_BYTES, FrameError, FrameReader, frame, greeted, greeting
+from raftstorm.node_image.runtime.frames import (
+    MAX_FRAME_BYTES,
+    FrameError,
+    FrameReader,
+    frame,
+    greeting,
+    parse_greeting,
+)
 
 
 @given(st.lists(st.binary(max_size=20)), st.data())
@@ -25,10 +32,10 @@ def test_a_frame_that_is_too_large() -> None:
 
 def test_a_greeting() -> None:
     [said] = FrameReader().feed(greeting("n1"))
-    assert greeted(said) == "n1"
+    assert parse_greeting(said) == "n1"
 
 
 @pytest.mark.parametrize("said", [b"", b"{}", b"[]", b"3", b"\xff", b'{"raftstorm": 1, "node": "n1"}'])
 def test_no_greeting(said: bytes) -> None:
     with pytest.raises(FrameError):
-        greeted(said)
+        parse_greeting(said)

@@ -18,8 +18,8 @@ from raftstorm.node_image.runtime.server import (
     EXIT_CONFIG,
     EXIT_CORRUPT,
     EXIT_DISK,
-    EXIT_MISTAKE,
-    stop_on_mistakes,
+    EXIT_INTERNAL_ERROR,
+    exit_on_internal_error,
 )
 from tests.node_image.runtime.cluster import NodeProcess, one_node, until
 
@@ -48,12 +48,12 @@ def test_a_mistake_of_its_own_stops_the_node(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(os, "_exit", codes.append)
 
     async def broken() -> None:
-        stop_on_mistakes()
+        exit_on_internal_error()
         asyncio.get_running_loop().call_soon([].pop)
         await asyncio.sleep(0)
 
     asyncio.run(broken())
-    assert codes == [EXIT_MISTAKE]
+    assert codes == [EXIT_INTERNAL_ERROR]
 
 
 def test_kill_9_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_a_torn_end_of_the_log_is_cut_and_told(tmp_path: Path) -> None:
         segment.write_bytes(segment.read_bytes() + b"\xa7\x5c\x03\0")
         node.start()
         assert alone.leader().ask("read", key="k")["value"] == 1
-        assert f"the torn end of {FIRST_SEGMENT} is cut off at byte {whole}" in node.log.read_text()
+        assert f"truncated the torn tail of {FIRST_SEGMENT} at byte {whole}" in node.log.read_text()
 
 
 def test_a_full_disk(tmp_path: Path) -> None:
@@ -138,11 +138,11 @@ GOOD = {
         (json.dumps({**GOOD, "node": "n2"}), "node 'n2' is not one of the members"),
         (json.dumps({key: value for key, value in GOOD.items() if key != "data"}), "lacks data"),
         (json.dumps({**GOOD, "peer": "7000"}), "'7000' is not an address of the form host:port"),
-        (json.dumps({**GOOD, "bug": "no-such-bug"}), "there is no bug no-such-bug"),
+        (json.dumps({**GOOD, "bug": "no-such-bug"}), "unknown bug no-such-bug"),
         (json.dumps({**GOOD, "members": []}), "members must be an object"),
         (json.dumps({**GOOD, "speed": 9}), "speed"),
         (json.dumps({**GOOD, "heartbeat_interval_s": 7}), "heartbeat_interval_s must be positive"),
-        (json.dumps({**GOOD, "heartbeat_interval_s": "0.1"}), "cannot work"),
+        (json.dumps({**GOOD, "heartbeat_interval_s": "0.1"}), "is invalid"),
     ],
 )
 def test_configurations_that_cannot_work(tmp_path: Path, configuration: str, reason: str) -> None:

@@ -83,10 +83,10 @@ def test_nobody_there(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.parametrize(
     ("says", "command", "code", "complaint"),
     [
-        (b"", "write a 1", raftctl.EXIT_UNREACHABLE, "no node says hello"),
-        (b"HTTP/1.1 400\r\n", "write a 1", raftctl.EXIT_UNREACHABLE, "no node says hello"),
+        (b"", "write a 1", raftctl.EXIT_UNREACHABLE, "no raftstorm greeting"),
+        (b"HTTP/1.1 400\r\n", "write a 1", raftctl.EXIT_UNREACHABLE, "no raftstorm greeting"),
         (b'{"hello": "raftstorm"}\n', "write a 1", raftctl.EXIT_UNKNOWN, "it may have happened"),
-        (b'{"hello": "raftstorm"}\n', "read a", raftctl.EXIT_REFUSED, "no answer"),
+        (b'{"hello": "raftstorm"}\n', "read a", raftctl.EXIT_REFUSED, "no response"),
     ],
 )
 def test_a_server_that_goes_away(

@@ -10,7 +10,7 @@ from raftstorm.node_image.raft.configurations import decode_configuration
 from raftstorm.node_image.raft.types import Configuration, EntryKind
 from tests.node_image.sim.cluster import Cluster
 
-AGAIN_S: Final = 0.3
+RETRY_S: Final = 0.3
 
 
 class Operator:
@@ -45,7 +45,7 @@ class Operator:
             self.all_vote = True
             return
         self._reconfigure(self.cluster.names, [])
-        self.cluster.scheduler.after(AGAIN_S, self.let_all_vote)
+        self.cluster.scheduler.after(RETRY_S, self.let_all_vote)
 
     def _reconfigure(self, voters: list[str], learners: list[str]) -> None:
         leader = self.cluster.leader

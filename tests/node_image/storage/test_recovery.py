@@ -86,7 +86,7 @@ class Log:
         self.steps.append(state)
 
     def flush(self) -> None:
-        if self.storage.gathered:
+        if self.storage.has_buffered_records:
             write = self.storage.write()
             self.files[write.file] = self.files.get(write.file, b"") + write.data
 

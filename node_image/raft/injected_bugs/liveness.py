@@ -1,11 +1,11 @@
-"""Mistakes that break no promise about answers, but keep the cluster, or a node, from making progress."""
+"""Injected bugs that keep the cluster or a node from making progress, without violating safety."""
 
 from __future__ import annotations
 
 from math import inf
 
 from ... import bugs
-from ...variants import mistake
+from ...variants import inject
 from ..leader import Leadership
 from ..messages import Message, RequestVote
 from ..progress import Progress
@@ -15,31 +15,31 @@ from ..state import State
 from ..types import NodeId
 
 
-@mistake(bugs.EQUAL_ELECTION_TIMEOUTS, instead_of=State)
-class WaitsAsLongAsAllOthers(State):
+@inject(bugs.EQUAL_ELECTION_TIMEOUTS, replaces=State)
+class FixedElectionTimeout(State):
     def reset_election_timer(self) -> None:
         self.election_due = self.now + self.config.election_timeout_s * 1.5
 
 
-@mistake(bugs.LEAD_WITHOUT_QUORUM, instead_of=Leadership)
+@inject(bugs.LEAD_WITHOUT_QUORUM, replaces=Leadership)
 class LeadsWithoutAQuorum(Leadership):
     def tick(self) -> bool:
         self._heard.update(self._state.peers)
         return super().tick()
 
 
-@mistake(bugs.REMOVED_NODE_CAMPAIGNS, instead_of=State)
+@inject(bugs.REMOVED_NODE_CAMPAIGNS, replaces=State)
 class CampaignsWhenRemoved(State):
     @property
     def may_campaign(self) -> bool:
         return True
 
 
-@mistake(bugs.REMOVED_NODE_CAMPAIGNS, instead_of=Raft)
-class ListensToEverybody(Raft):
-    """As in the paper's figure 2, before section 6 and pre-votes: the higher term counts, whoever sends it."""
+@inject(bugs.REMOVED_NODE_CAMPAIGNS, replaces=Raft)
+class ObeysAnyHigherTerm(Raft):
+    """Obeys a higher term from any sender, as in the paper's figure 2 without section 6 or pre-vote."""
 
-    def _votes_are_barred(self, request: Message) -> bool:
+    def _withholds_votes(self, request: Message) -> bool:
         return False
 
     def _start_pre_vote(self) -> None:
@@ -49,14 +49,14 @@ class ListensToEverybody(Raft):
             self._start_election()
 
 
-@mistake(bugs.NEVER_SEND_SNAPSHOT, instead_of=Replication)
-class OffersTheOldestEntries(Replication):
-    """Its follower refuses them, because it lacks the entries before them. They are offered again at every other
-    heartbeat and not at every refusal, or the two would do nothing else."""
+@inject(bugs.NEVER_SEND_SNAPSHOT, replaces=Replication)
+class NeverSendsSnapshots(Replication):
+    """Resends its oldest entries, which the follower rejects. It retries at every other heartbeat rather than at every
+    rejection, which would be a busy loop."""
 
     def _start_snapshot(self, follower: NodeId, progress: Progress) -> None:
         progress.probe_from(self._state.log.offset + 1)
-        if progress.moved:
+        if progress.made_progress:
             progress.probing = True
             return
         message = self._append_from(progress.next)
@@ -65,22 +65,22 @@ class OffersTheOldestEntries(Replication):
         self._state.send(follower, message)
 
 
-@mistake(bugs.NEVER_GIVE_UP_TRANSFER, instead_of=Leadership)
-class WaitsForItsSuccessor(Leadership):
+@inject(bugs.NEVER_GIVE_UP_TRANSFER, replaces=Leadership)
+class NeverAbandonsTransfer(Leadership):
     def transfer_to(self, node: NodeId) -> None:
         super().transfer_to(node)
         assert self.transfer is not None
         self.transfer.deadline = inf
 
 
-@mistake(bugs.LEARNERS_IGNORE_CANDIDATES, instead_of=Raft)
-class VotesByItsOwnConfiguration(Raft):
-    def _votes_are_barred(self, request: Message) -> bool:
-        return not self._state.is_voter or super()._votes_are_barred(request)
+@inject(bugs.LEARNERS_IGNORE_CANDIDATES, replaces=Raft)
+class VotesOnlyAsVoter(Raft):
+    def _withholds_votes(self, request: Message) -> bool:
+        return not self._state.is_voter or super()._withholds_votes(request)
 
 
-@mistake(bugs.SILENT_IN_A_NEWER_TERM, instead_of=Raft)
+@inject(bugs.SILENT_IN_A_NEWER_TERM, replaces=Raft)
 class IgnoresOldLeaders(Raft):
-    def _answer_old_term(self, sender: NodeId, kind: type) -> None:
+    def _reject_stale_term(self, sender: NodeId, kind: type) -> None:
         if kind is RequestVote:
-            super()._answer_old_term(sender, kind)
+            super()._reject_stale_term(sender, kind)

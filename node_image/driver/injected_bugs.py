@@ -1,4 +1,4 @@
-"""Group commit with each bug of the catalogue. Loaded only by nodes that have one: see `node_image.variants`."""
+"""Buggy variants of group commit (see `node_image.variants`)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from .. import bugs
 from ..raft import Ready
 from ..storage import Storage
-from ..variants import mistake
+from ..variants import inject
 from .effects import Effect
 from .group_commit import GroupCommit
 
@@ -15,10 +15,10 @@ LAZY_SYNC_S: Final = 2.0
 _NEVER: Final = float("inf")
 
 
-@mistake(bugs.ACK_BEFORE_SYNC, instead_of=GroupCommit)
-class SettlesAtOnce(GroupCommit):
-    """Every Ready counts as settled when it is submitted. Writes and their order are the same. Before a received
-    snapshot replaces the log everything is synced, since that is stored separately."""
+@inject(bugs.ACK_BEFORE_SYNC, replaces=GroupCommit)
+class AcksBeforeSync(GroupCommit):
+    """Treats every Ready as durable on submission, and syncs lazily. It still syncs before a received snapshot replaces
+    the log, because the snapshot is a separate file."""
 
     sync_every_s = LAZY_SYNC_S
 
@@ -45,8 +45,8 @@ class SettlesAtOnce(GroupCommit):
         return super()._sync_written(now)
 
 
-@mistake(bugs.NEVER_SYNC, instead_of=GroupCommit)
-class NeverSyncs(SettlesAtOnce):
-    """Except once, when it starts, and before a received snapshot."""
+@inject(bugs.NEVER_SYNC, replaces=GroupCommit)
+class NeverSyncs(AcksBeforeSync):
+    """Syncs only at startup and before installing a received snapshot."""
 
     sync_every_s = _NEVER

@@ -1,6 +1,4 @@
-"""The replica and its state machine with each bug of the catalogue. Loaded only by nodes that have one: see
-`node_image.variants`.
-"""
+"""Buggy variants of the replica and its state machine (see `node_image.variants`)."""
 
 from __future__ import annotations
 
@@ -13,8 +11,7 @@ import msgpack
 from .. import bugs
 from ..driver.effects import Clocks
 from ..raft import Entry, Role
-from ..variants import mistake
-from .answers import Answer, command_answer, read_answer, refusal
+from ..variants import inject
 from .command import Command, Operation, decode, encode, same
 from .expiry import Timers
 from .machine import FORMAT, StateMachine
@@ -23,15 +20,16 @@ from .operations import perform
 from .pending import Client, Origin
 from .replica import Replica, _WaitingRead
 from .requests import Read
+from .responses import Response, command_response, error_response, read_response
 from .session import Result, Session, Sessions
 from .state import Lease, Refused
 
-# Answers to commands
+# Commands
 
 
-@mistake(bugs.ANSWER_ON_APPEND, instead_of=Replica)
-class AnswersOnAppend(Replica):
-    """Commands whose answer says only that they are done; others need the state machine."""
+@inject(bugs.ANSWER_ON_APPEND, replaces=Replica)
+class RespondsOnAppend(Replica):
+    """Responds early to commands that return no value. The others need the state machine's result."""
 
     WITHOUT_RESULT: Final = frozenset(
         {Operation.WRITE, Operation.SET_ADD, Operation.SET_REMOVE, Operation.COUNTER_ADD, Operation.ENQUEUE}
@@ -45,13 +43,13 @@ class AnswersOnAppend(Replica):
             return
         for proposal in self._pending.pop(index):
             if proposal.origin is origin:
-                self._answer(origin, command_answer(Result(index)))
+                self._respond(origin, command_response(Result(index)))
             else:
                 self._pending.add(index, proposal)
 
 
-@mistake(bugs.ANSWER_OVERWRITTEN, instead_of=Replica)
-class AnswersByIndexAlone(Replica):
+@inject(bugs.ANSWER_OVERWRITTEN, replaces=Replica)
+class RespondsByIndexAlone(Replica):
     def commit(self, entries: Sequence[Entry], now: float) -> None:
         for entry in entries:
             for proposal in self._pending.pop(entry.index):
@@ -59,93 +57,98 @@ class AnswersByIndexAlone(Replica):
         super().commit(entries, now)
 
 
-@mistake(bugs.CAS_AT_PROPOSAL, instead_of=Replica)
+@inject(bugs.CAS_AT_PROPOSAL, replaces=Replica)
 class ComparesAtProposal(Replica):
     def _propose(self, origin: Origin, data: bytes, now: float) -> None:
         command = decode(data)
         if command.operation == Operation.CAS and self._raft.role == Role.LEADER:
             seen = self._machine.read(command.key)
             if not same(seen, command.second):
-                told = Result(self._machine.applied, {"matched": False, "value": seen})
-                self._answer(origin, command_answer(told))
+                result = Result(self._machine.applied, {"matched": False, "value": seen})
+                self._respond(origin, command_response(result))
                 return
         super()._propose(origin, data, now)
 
 
-@mistake(bugs.CAS_AT_PROPOSAL, instead_of=StateMachine)
+@inject(bugs.CAS_AT_PROPOSAL, replaces=StateMachine)
 class SetsWithoutComparing(StateMachine):
-    def _command(self, command: Command, index: int) -> Result:
+    def _apply_command(self, command: Command, index: int) -> Result:
         if command.operation == Operation.CAS:
             command = command._replace(second=self._state.values.get(command.key))
-        return super()._command(command, index)
+        return super()._apply_command(command, index)
 
 
-@mistake(bugs.RANGE_AT_PROPOSAL, instead_of=Replica)
-class LooksThroughRangesAtProposal(Replica):
+@inject(bugs.RANGE_AT_PROPOSAL, replaces=Replica)
+class ChecksRangesAtProposal(Replica):
     def _propose(self, origin: Origin, data: bytes, now: float) -> None:
         command = decode(data)
         if command.operation == Operation.TRANSACT and self._raft.role == Role.LEADER:
-            ranges = [key for what, key, _ in command.value if what == "none"]
+            ranges = [key for operation, key, _ in command.value if operation == "none"]
             if any(map(self._machine._state.has_value_in, ranges)):
-                self._answer(origin, command_answer(Result(self._machine.applied, error="condition-failed")))
+                self._respond(origin, command_response(Result(self._machine.applied, error="condition-failed")))
                 return
         super()._propose(origin, data, now)
 
 
-@mistake(bugs.RANGE_AT_PROPOSAL, instead_of=StateMachine)
-class WritesWithoutLooking(StateMachine):
-    def _command(self, command: Command, index: int) -> Result:
+@inject(bugs.RANGE_AT_PROPOSAL, replaces=StateMachine)
+class WritesWithoutRangeCheck(StateMachine):
+    def _apply_command(self, command: Command, index: int) -> Result:
         if command.operation != Operation.TRANSACT:
-            return super()._command(command, index)
+            return super()._apply_command(command, index)
         blind = [["is", "", None] if step[0] == "none" else step for step in command.value]  # no key has this name
-        result = super()._command(command._replace(value=blind), index)
-        if result.answer is not None and result.log_index == index:
-            done = result.answer["value"]
-            done[:] = [asked if asked[0] == "none" else step for asked, step in zip(command.value, done, strict=True)]
+        result = super()._apply_command(command._replace(value=blind), index)
+        if result.fields is not None and result.log_index == index:
+            done = result.fields["value"]
+            done[:] = [
+                requested if requested[0] == "none" else step
+                for requested, step in zip(command.value, done, strict=True)
+            ]
         return result
 
 
-@mistake(bugs.DENY_WHAT_MAY_COME, instead_of=Replica)
-class DeniesWhatMayCome(Replica):
+@inject(bugs.DENY_WHAT_MAY_COME, replaces=Replica)
+class FailsPendingOnStepDown(Replica):
     def leadership_changed(self) -> None:
         super().leadership_changed()
         if self._raft.role == Role.LEADER:
             return
         for proposal in self._pending.pop_through(self._raft.last_index):
-            self._answer(proposal.origin, refusal("not-leader", definite=True, leader=self._raft.leader))
+            self._respond(proposal.origin, error_response("not-leader", definite=True, leader=self._raft.leader))
 
 
-@mistake(bugs.FORWARD_AGAIN, instead_of=Replica)
+@inject(bugs.FORWARD_AGAIN, replaces=Replica)
 class ForwardsAgain(Replica):
-    def __init__(self, *arguments: Any, **named: Any) -> None:
-        super().__init__(*arguments, **named)
+    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        super().__init__(*arguments, **keywords)
         self._unanswered: dict[Origin, tuple[bytes, float]] = {}
 
     def _write(self, client: Client, data: bytes, now: float) -> None:
         self._unanswered[client] = (data, now)
         super()._write(client, data, now)
 
-    def _answer(self, origin: Origin, answer: Answer) -> None:
+    def _respond(self, origin: Origin, response: Response) -> None:
         self._unanswered.pop(origin, None)
-        super()._answer(origin, answer)
+        super()._respond(origin, response)
 
     def leadership_changed(self) -> None:
         leader = self._raft.leader
         if leader is not None:
-            for sent in self._forwarded.take(lambda sent: sent.leader != leader and sent.client in self._unanswered):
+            for sent in self._forwarded.pop_matching(
+                lambda sent: sent.leader != leader and sent.client in self._unanswered
+            ):
                 self._write(sent.client, *self._unanswered[sent.client])
             super().leadership_changed()
 
 
-class _Part(NamedTuple):
-    """Replaces a client or follower that waits for an answer: for one step of its transaction."""
+class _PendingStep(NamedTuple):
+    """Stands in for the requester while one step of its transaction is pending."""
 
-    whole: Origin
+    requester: Origin
     rest: list[Any]
     done: list[Any]
 
 
-@mistake(bugs.TRANSACTION_IN_PARTS, instead_of=Replica)
+@inject(bugs.TRANSACTION_IN_PARTS, replaces=Replica)
 class TransactsStepByStep(Replica):
     _now = 0.0
 
@@ -160,25 +163,25 @@ class TransactsStepByStep(Replica):
         else:
             super()._propose(origin, data, now)
 
-    def _propose_next(self, whole: Origin, steps: list[Any], done: list[Any], now: float) -> None:
-        part = cast(Origin, _Part(whole, steps[1:], done))
+    def _propose_next(self, requester: Origin, steps: list[Any], done: list[Any], now: float) -> None:
+        part = cast(Origin, _PendingStep(requester, steps[1:], done))
         super()._propose(part, encode(Command(Operation.TRANSACT, "", 0, -1, "", steps[:1])), now)
 
-    def _answer(self, origin: Origin, answer: Answer) -> None:
-        if not isinstance(origin, _Part):
-            super()._answer(origin, answer)
-        elif not answer["ok"]:
-            super()._answer(origin.whole, answer)
+    def _respond(self, origin: Origin, response: Response) -> None:
+        if not isinstance(origin, _PendingStep):
+            super()._respond(origin, response)
+        elif not response["ok"]:
+            super()._respond(origin.requester, response)
         elif origin.rest:
-            self._propose_next(origin.whole, origin.rest, origin.done + answer["value"], self._now)
+            self._propose_next(origin.requester, origin.rest, origin.done + response["value"], self._now)
         else:
-            super()._answer(origin.whole, {**answer, "value": origin.done + answer["value"]})
+            super()._respond(origin.requester, {**response, "value": origin.done + response["value"]})
 
 
-@mistake(bugs.KEEP_REFUSED_STEPS, instead_of=StateMachine)
+@inject(bugs.KEEP_REFUSED_STEPS, replaces=StateMachine)
 class KeepsRefusedSteps(StateMachine):
-    def _command(self, command: Command, index: int) -> Result:
-        result = super()._command(command, index)
+    def _apply_command(self, command: Command, index: int) -> Result:
+        result = super()._apply_command(command, index)
         if command.operation == Operation.TRANSACT and result.error == "condition-failed" and result.log_index == index:
             done = (command.value[:steps] for steps in range(len(command.value) - 1, 0, -1))
             any(perform(self._state, command._replace(value=steps), index).error is None for steps in done)
@@ -188,36 +191,36 @@ class KeepsRefusedSteps(StateMachine):
 # Reads
 
 
-@mistake(bugs.IGNORE_CLIENT_INDEX, instead_of=Replica)
+@inject(bugs.IGNORE_CLIENT_INDEX, replaces=Replica)
 class IgnoresClientIndex(Replica):
     def _read(self, client: Client, request: Read, clocks: Clocks) -> None:
         super()._read(client, request._replace(min_index=0), clocks)
 
 
-@mistake(bugs.REPORT_UNAPPLIED_INDEX, instead_of=Replica)
+@inject(bugs.REPORT_UNAPPLIED_INDEX, replaces=Replica)
 class ReportsItsLastIndex(Replica):
-    def _answer_now(self, read: _WaitingRead) -> None:
+    def _serve_read(self, read: _WaitingRead) -> None:
         if self._raft.role == Role.LEADER:
-            super()._answer_now(read)
+            super()._serve_read(read)
             return
         try:
-            answer = read_answer(self._machine.read(read.query), self._raft.last_index)
+            response = read_response(self._machine.read(read.query), self._raft.last_index)
         except Refused as refused:
-            answer = refusal(str(refused), definite=True, leader=self._raft.leader)
-        self._answer(read.origin, answer)
+            response = error_response(str(refused), definite=True, leader=self._raft.leader)
+        self._respond(read.origin, response)
 
 
 # Sessions
 
 
-@mistake(bugs.APPLY_RETRIES, instead_of=StateMachine)
+@inject(bugs.APPLY_RETRIES, replaces=StateMachine)
 class AppliesRetries(StateMachine):
-    def _command(self, command: Command, index: int) -> Result:
+    def _apply_command(self, command: Command, index: int) -> Result:
         return perform(self._state, command, index)
 
 
-@mistake(bugs.SNAPSHOT_WITHOUT_SESSIONS, instead_of=StateMachine)
-class LeavesSessionsOut(StateMachine):
+@inject(bugs.SNAPSHOT_WITHOUT_SESSIONS, replaces=StateMachine)
+class OmitsSessionsFromSnapshot(StateMachine):
     def snapshot(self) -> bytes:
         sessions, self._sessions = self._sessions, Sessions(self._ttl_entries)
         try:
@@ -227,22 +230,22 @@ class LeavesSessionsOut(StateMachine):
 
 
 SESSION_TTL_S: Final = 2.0
-"""Short, so that a client that has waited in vain for an answer asks again after it."""
+"""Short enough that a session expires before its client times out and retries."""
 
 
-@mistake(bugs.SESSION_EXPIRY_BY_CLOCK, instead_of=Replica)
+@inject(bugs.SESSION_EXPIRY_BY_CLOCK, replaces=Replica)
 class ForgetsIdleSessions(Replica):
-    def __init__(self, *arguments: Any, **named: Any) -> None:
-        super().__init__(*arguments, **named)
+    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        super().__init__(*arguments, **keywords)
         self._reached: deque[tuple[float, int]] = deque()
-        """When this node had applied up to which index."""
+        """The times at which this node reached each applied index."""
 
     def commit(self, entries: Sequence[Entry], now: float) -> None:
         idle_since = None
         while self._reached and self._reached[0][0] <= now - SESSION_TTL_S:
             idle_since = self._reached.popleft()[1]
         if idle_since is not None:
-            # A bound on indexes that forgets what no entry behind `idle_since` has named.
+            # Expires the sessions that no entry after `idle_since` has used.
             self._machine.sessions.expire(idle_since + 1 + self._config.session_ttl_entries)
         super().commit(entries, now)
         self._reached.append((now, self._machine.applied))
@@ -251,7 +254,7 @@ class ForgetsIdleSessions(Replica):
 # Snapshots
 
 
-@mistake(bugs.SKIP_AFTER_SNAPSHOT, instead_of=StateMachine)
+@inject(bugs.SKIP_AFTER_SNAPSHOT, replaces=StateMachine)
 class SkipsAnEntryAfterSnapshots(StateMachine):
     def __init__(self, session_ttl_entries: int) -> None:
         super().__init__(session_ttl_entries)
@@ -268,31 +271,30 @@ class SkipsAnEntryAfterSnapshots(StateMachine):
         return None
 
 
-@mistake(bugs.MERGE_SNAPSHOT, instead_of=StateMachine)
-class AddsASnapshotToItsState(StateMachine):
+@inject(bugs.MERGE_SNAPSHOT, replaces=StateMachine)
+class MergesSnapshot(StateMachine):
     def restore(self, data: bytes) -> None:
         before = self._state.objects
         super().restore(data)
-        for key, now in self._state.objects.items():
+        for key, new in self._state.objects.items():
             old = before.get(key)
-            if isinstance(now, Set) and isinstance(old, Set):
-                now.elements = old.elements | now.elements
+            if isinstance(new, Set) and isinstance(old, Set):
+                new.elements = old.elements | new.elements
 
 
 class _Before(NamedTuple):
-    """The last applied entry: what was true before it."""
+    """The state just before the last applied entry."""
 
     applied: int
     hash: bytes
     session: str = ""
-    """The session that it named, and what was known about that."""
+    """The session that the entry used. `known` is that session's previous state."""
     known: Session | None = None
 
 
-@mistake(bugs.REAPPLY_AFTER_SNAPSHOT, instead_of=StateMachine)
-class NotesItsIndexTooEarly(StateMachine):
-    """As if somebody recorded index and sessions, and copied the values a moment later, without blocking entries
-    meanwhile."""
+@inject(bugs.REAPPLY_AFTER_SNAPSHOT, replaces=StateMachine)
+class SnapshotsIndexTooEarly(StateMachine):
+    """Simulates a snapshot that records the index and sessions, then copies the values one entry later."""
 
     def __init__(self, session_ttl_entries: int) -> None:
         super().__init__(session_ttl_entries)
@@ -306,11 +308,11 @@ class NotesItsIndexTooEarly(StateMachine):
         self._before = _Before(self.applied, self._hash)
         return super().apply(entry)
 
-    def _command(self, command: Command, index: int) -> Result:
+    def _apply_command(self, command: Command, index: int) -> Result:
         assert self._before is not None
         known = self._sessions.last(command.session)
         self._before = self._before._replace(session=command.session, known=known)
-        return super()._command(command, index)
+        return super()._apply_command(command, index)
 
     def snapshot(self) -> bytes:
         before = self._before
@@ -328,21 +330,21 @@ class NotesItsIndexTooEarly(StateMachine):
         self._before = None
 
 
-@mistake(bugs.REAPPLY_AFTER_SNAPSHOT, instead_of=Replica)
-class TellsTheIndexNoted(Replica):
+@inject(bugs.REAPPLY_AFTER_SNAPSHOT, replaces=Replica)
+class ReportsEarlySnapshotIndex(Replica):
     @property
     def snapshot_index(self) -> int:
         machine = self._machine
-        assert isinstance(machine, NotesItsIndexTooEarly)
+        assert isinstance(machine, SnapshotsIndexTooEarly)
         return machine.snapshot_index
 
 
 # Time
 
 
-@mistake(bugs.EXPIRY_BY_CLOCK, instead_of=Replica)
-class EndsLeasesByItsClock(Replica):
-    """On every node, by its own clock, as soon as it checks: nothing about it is in the log."""
+@inject(bugs.EXPIRY_BY_CLOCK, replaces=Replica)
+class ExpiresLocally(Replica):
+    """Expires leases locally on each node's own clock, bypassing the log."""
 
     def commit(self, entries: Sequence[Entry], now: float) -> None:
         self._expire(now)
@@ -359,18 +361,18 @@ class EndsLeasesByItsClock(Replica):
 
 
 class _WallClockTimers(Timers):
-    """They are told the monotonic time, and go by a clock that somebody may set."""
+    """Timers that follow jumps of the wall clock."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._difference: float | None = None
-        """Between the two clocks, when it was first seen."""
+        self._initial_offset: float | None = None
+        """The offset between the wall clock and the monotonic clock when first observed."""
         self._ahead = 0.0
 
-    def look(self, now: float, wall: float) -> None:
-        if self._difference is None:
-            self._difference = wall - now
-        self._ahead = wall - now - self._difference
+    def observe(self, now: float, wall: float) -> None:
+        if self._initial_offset is None:
+            self._initial_offset = wall - now
+        self._ahead = wall - now - self._initial_offset
 
     @property
     def deadline(self) -> float:
@@ -383,12 +385,12 @@ class _WallClockTimers(Timers):
         return super().due(leases, now + self._ahead)
 
 
-@mistake(bugs.EXPIRY_BY_WALL_CLOCK, instead_of=Replica)
-class EndsLeasesByTheWallClock(Replica):
-    def __init__(self, *arguments: Any, **named: Any) -> None:
-        super().__init__(*arguments, **named)
+@inject(bugs.EXPIRY_BY_WALL_CLOCK, replaces=Replica)
+class ExpiresByWallClock(Replica):
+    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        super().__init__(*arguments, **keywords)
         self._timers = self._wall_clock = _WallClockTimers()
 
     def tick(self, now: float) -> None:
-        self._wall_clock.look(now, self._raft._state.wall)
+        self._wall_clock.observe(now, self._raft._state.wall)
         super().tick(now)

@@ -1,11 +1,11 @@
-"""Mistakes with commitment. (Those about answers to clients are the replica's.)"""
+"""Injected bugs in committing and applying entries."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from ... import bugs
-from ...variants import mistake
+from ...variants import inject
 from ..leader import Leadership
 from ..log import Log
 from ..messages import Heartbeat
@@ -15,15 +15,15 @@ from ..replication import Replication
 from ..types import Entry
 
 
-@mistake(bugs.COMMIT_OLD_TERMS, instead_of=Replication)
-class CommitsWhateverAMajorityHas(Replication):
+@inject(bugs.COMMIT_OLD_TERMS, replaces=Replication)
+class CommitsOldTerms(Replication):
     def advance_commit(self) -> None:
         self._match_changed = False
         self._state.log.commit_to(agreed_index(self._state.configuration, self._matches))
 
 
-@mistake(bugs.COMMIT_PAST_MATCH, instead_of=Leadership)
-class TellsEverybodyItsCommit(Leadership):
+@inject(bugs.COMMIT_PAST_MATCH, replaces=Leadership)
+class SendsCommitPastMatch(Leadership):
     def heartbeat(self) -> None:
         super().heartbeat()
         outbox, commit = self._state.outbox, self._state.log.committed
@@ -33,9 +33,9 @@ class TellsEverybodyItsCommit(Leadership):
         ]
 
 
-@mistake(bugs.APPLY_BEFORE_COMMIT, instead_of=Log)
-class HandsOutWhatIsAppended(Log):
-    """Entries that are cut later remain applied: a state machine takes nothing back."""
+@inject(bugs.APPLY_BEFORE_COMMIT, replaces=Log)
+class DeliversUncommitted(Log):
+    """Entries that are truncated later stay applied, since a state machine cannot undo them."""
 
     def take_committed(self) -> tuple[Entry, ...]:
         if self.delivered >= self.last_index:
@@ -45,9 +45,9 @@ class HandsOutWhatIsAppended(Log):
         return tuple(entries)
 
 
-@mistake(bugs.APPLY_BEFORE_COMMIT, instead_of=Raft)
-class KnowsATermOfWhatIsApplied(Raft):
-    """So that a snapshot can be made although the entry at its end has been cut."""
+@inject(bugs.APPLY_BEFORE_COMMIT, replaces=Raft)
+class ToleratesTruncatedApplied(Raft):
+    """Lets the node take a snapshot even though its last applied entry has been truncated."""
 
     def term_at(self, index: int) -> int | None:
         term = super().term_at(index)

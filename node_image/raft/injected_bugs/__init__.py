@@ -1,6 +1,4 @@
-"""Raft with each bug of the catalogue (node_image/bugs.py). Loaded only by nodes that have one: see
-`node_image.variants`.
-"""
+"""Buggy variants of the Raft core (see `node_image.variants`)."""
 
 from . import commit, liveness, log, membership, reads, votes
 

@@ -1,11 +1,11 @@
-"""Mistakes with the log: what a follower checks, keeps and reports, and what is counted before it is durable."""
+"""Injected bugs in log replication and durability."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from ... import bugs
-from ...variants import mistake
+from ...variants import inject
 from ..follower import Follower
 from ..log import Log
 from ..messages import AppendAccepted, AppendEntries, Heartbeat
@@ -14,26 +14,26 @@ from ..state import Outbox
 from ..types import Entry, NodeId, Snapshot
 
 
-@mistake(bugs.NO_PREVIOUS_CHECK, instead_of=Log)
-class ChecksOnlyThatThereIsAnEntry(Log):
+@inject(bugs.NO_PREVIOUS_CHECK, replaces=Log)
+class SkipsPreviousTermCheck(Log):
     def merge(self, previous_index: int, previous_term: int, entries: Sequence[Entry]) -> tuple[int, int | None]:
         term = self.term(previous_index)
         return super().merge(previous_index, previous_term if term is None else term, entries)
 
 
-@mistake(bugs.CUT_AT_EVERY_APPEND, instead_of=Log)
-class CutsAtEveryAppend(Log):
+@inject(bugs.CUT_AT_EVERY_APPEND, replaces=Log)
+class TruncatesOnEveryAppend(Log):
     def merge(self, previous_index: int, previous_term: int, entries: Sequence[Entry]) -> tuple[int, int | None]:
-        match, cut_from = super().merge(previous_index, previous_term, entries)
+        match, truncated_from = super().merge(previous_index, previous_term, entries)
         if not 0 <= match < self.last_index:
-            return match, cut_from
-        self._cut(match + 1)
+            return match, truncated_from
+        self._truncate(match + 1)
         return match, match + 1
 
 
-@mistake(bugs.MATCH_FROM_LAST_INDEX, instead_of=Follower)
-class TellsItsLastIndex(Follower):
-    """As if a heartbeat were an empty append after everything in its log, which may come from another leader."""
+@inject(bugs.MATCH_FROM_LAST_INDEX, replaces=Follower)
+class AcksLastIndex(Follower):
+    """Acknowledges a heartbeat as if it were an empty append at the end of its log, which may be another leader's."""
 
     def heartbeat(self, leader: NodeId, message: Heartbeat) -> None:
         super().heartbeat(leader, message)
@@ -41,13 +41,13 @@ class TellsItsLastIndex(Follower):
         state.outbox.accept(leader, AppendAccepted(state.term, state.log.last_index))
 
 
-@mistake(bugs.COUNT_FOLLOWER_BEFORE_SYNC, instead_of=Outbox)
+@inject(bugs.COUNT_FOLLOWER_BEFORE_SYNC, replaces=Outbox)
 class AcceptsAtOnce(Outbox):
-    def accept(self, leader: NodeId, answer: AppendAccepted) -> None:
-        self.at_once.append((leader, answer))
+    def accept(self, leader: NodeId, response: AppendAccepted) -> None:
+        self.at_once.append((leader, response))
 
 
-@mistake(bugs.COUNT_OWN_BEFORE_SYNC, instead_of=Replication)
+@inject(bugs.COUNT_OWN_BEFORE_SYNC, replaces=Replication)
 class CountsItselfAtOnce(Replication):
     def advance_commit(self) -> None:
         self._matches[self._state.id] = self._state.log.last_index
@@ -55,9 +55,9 @@ class CountsItselfAtOnce(Replication):
         super().advance_commit()
 
 
-@mistake(bugs.KEEP_LOG_AFTER_SNAPSHOT, instead_of=Follower)
+@inject(bugs.KEEP_LOG_AFTER_SNAPSHOT, replaces=Follower)
 class KeepsItsLog(Follower):
-    """Step 6 of figure 13 without "and term"."""
+    """Omits the term comparison from step 6 of figure 13."""
 
     def _install(self, snapshot: Snapshot) -> None:
         if snapshot.index <= self._state.log.last_index:
@@ -66,23 +66,23 @@ class KeepsItsLog(Follower):
             super()._install(snapshot)
 
 
-@mistake(bugs.LOSE_WHAT_REPLACES_A_WRITE, instead_of=Follower)
-class TakesReplacementsForStored(Follower):
-    """The disk's answer for the old entries moves the mark behind the new ones, which are in the same places."""
+@inject(bugs.LOSE_WHAT_REPLACES_A_WRITE, replaces=Follower)
+class SkipsWritingReplacements(Follower):
+    """Treats new entries as stored because a write of the old entries at the same indexes is in flight."""
 
     def append_entries(self, leader: NodeId, message: AppendEntries) -> None:
         log, is_writing = self._state.log, self._state.durability.is_writing
-        unhanded = log.unhanded
+        unstable = log.unstable
         super().append_entries(leader, message)
-        if is_writing and log.unhanded < unhanded:
-            log.unhanded = min(unhanded, log.last_index + 1)
+        if is_writing and log.unstable < unstable:
+            log.unstable = min(unstable, log.last_index + 1)
 
 
-@mistake(bugs.CUT_AT_SNAPSHOT, instead_of=Follower)
-class DropsItsLogForASnapshot(Follower):
+@inject(bugs.CUT_AT_SNAPSHOT, replaces=Follower)
+class DropsLogOnSnapshot(Follower):
     def _install(self, snapshot: Snapshot) -> None:
         state = self._state
         state.log.restore(snapshot.index, snapshot.term)
-        state.durability.cut(1)
+        state.durability.truncate(1)
         state.snapshot = state.outbox.snapshot = snapshot
         state.configuration_restored(snapshot.configuration)

@@ -1,7 +1,7 @@
-"""Things that wait for an answer, by number, each until its own deadline.
+"""A map of pending requests, each with its own deadline.
 
-Most are answered long before their deadline, so nothing is kept in order. There is only a lower bound for all
-deadlines, and when that passes, all are checked. With steady traffic that is one check in each time-out's length.
+Most requests finish long before their deadline, so the entries are not kept sorted. The map only tracks a lower bound
+on the deadlines and scans all entries when it passes. Under steady traffic that is one scan per timeout period.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Generic, TypeVar
 T = TypeVar("T")
 
 
-class Expiring(Generic[T]):
+class DeadlineMap(Generic[T]):
     def __init__(self) -> None:
         self._waiting: dict[int, tuple[float, T]] = {}
         self._earliest = inf
-        """<= every deadline. Monotonic seconds, like all deadlines."""
+        """A lower bound on all deadlines, in monotonic seconds."""
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -27,7 +27,7 @@ class Expiring(Generic[T]):
 
     @property
     def deadline(self) -> float:
-        """When to call `overdue`; infinite if nothing waits."""
+        """The time at which to call `pop_expired`, or infinity if the map is empty."""
         return self._earliest if self._waiting else inf
 
     def add(self, number: int, deadline: float, item: T) -> None:
@@ -38,8 +38,8 @@ class Expiring(Generic[T]):
         found = self._waiting.pop(number, None)
         return None if found is None else found[1]
 
-    def overdue(self, now: float) -> list[T]:
-        """Takes out what has waited too long."""
+    def pop_expired(self, now: float) -> list[T]:
+        """Removes and returns the items whose deadline has passed."""
         if now < self._earliest:
             return []
         late = [number for number, (deadline, _) in self._waiting.items() if deadline <= now]
@@ -47,7 +47,7 @@ class Expiring(Generic[T]):
         self._earliest = min((deadline for deadline, _ in self._waiting.values()), default=inf)
         return items
 
-    def take(self, wanted: Callable[[T], bool]) -> list[T]:
-        """Removes and returns the requested ones, the oldest first."""
-        numbers = [number for number, (_, item) in self._waiting.items() if wanted(item)]
+    def pop_matching(self, predicate: Callable[[T], bool]) -> list[T]:
+        """Removes and returns the matching items, oldest first."""
+        numbers = [number for number, (_, item) in self._waiting.items() if predicate(item)]
         return [self._waiting.pop(number)[1] for number in numbers]

@@ -1,4 +1,4 @@
-"""Recovery with each bug of the catalogue. Loaded only by nodes that have one: see `node_image.variants`."""
+"""Buggy variants of recovery (see `node_image.variants`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import replace
 from .. import bugs
 from ..driver.effects import Truncate, Write
 from ..raft.types import Entry
-from ..variants import mistake
+from ..variants import inject
 from . import payloads, records
 from .payloads import Malformed, RecordType
 from .records import frame, gap_before_record
@@ -16,10 +16,9 @@ from .recovery import Recovered, recover
 from .segment import read_segment
 
 
-@mistake(bugs.ACCEPT_TORN_RECORD, instead_of=recover)
-def recover_what_is_torn(files: Mapping[str, bytes]) -> Recovered:
-    """A reader that requests as many bytes as the record's header says, gets fewer, or some that never reached the
-    disk, and checks neither their number nor their checksum. The record is written again as it was understood."""
+@inject(bugs.ACCEPT_TORN_RECORD, replaces=recover)
+def recover_torn_record(files: Mapping[str, bytes]) -> Recovered:
+    """Accepts a torn last record without checking its length or checksum, and rewrites it as it was read."""
     recovered = recover(files)
     found = _torn_entries(files, recovered)
     if found is None:
@@ -27,9 +26,9 @@ def recover_what_is_torn(files: Mapping[str, bytes]) -> Recovered:
     torn, run = found
     segment = recovered.segments[-1]
     gap = gap_before_record(segment.size)
-    again = bytes(gap) + frame(segment.sequence, segment.size + gap, RecordType.ENTRIES, torn)
-    write = Write(segment.file, again)
-    grown = replace(segment, size=segment.size + len(again), last_index=max(segment.last_index, run[-1].index))
+    rewritten = bytes(gap) + frame(segment.sequence, segment.size + gap, RecordType.ENTRIES, torn)
+    write = Write(segment.file, rewritten)
+    grown = replace(segment, size=segment.size + len(rewritten), last_index=max(segment.last_index, run[-1].index))
     return replace(
         recovered,
         entries=[entry for entry in recovered.entries if entry.index < run[0].index] + run,
@@ -39,11 +38,11 @@ def recover_what_is_torn(files: Mapping[str, bytes]) -> Recovered:
 
 
 def _torn_entries(files: Mapping[str, bytes], recovered: Recovered) -> tuple[bytes, list[Entry]] | None:
-    """The payload of the record where the tail was cut, and its entries, if they fit behind what was recovered."""
-    cut = next((effect for effect in recovered.effects if isinstance(effect, Truncate)), None)
-    if cut is None or not cut.size:
+    """Returns the torn record's payload and entries, if they follow the recovered log."""
+    truncation = next((effect for effect in recovered.effects if isinstance(effect, Truncate)), None)
+    if truncation is None or not truncation.size:
         return None
-    payload = _unchecked_payload(files[cut.file], cut.size + gap_before_record(cut.size))
+    payload = _unchecked_payload(files[truncation.file], truncation.size + gap_before_record(truncation.size))
     if payload is None:
         return None
     try:
@@ -56,7 +55,7 @@ def _torn_entries(files: Mapping[str, bytes], recovered: Recovered) -> tuple[byt
 
 
 def _unchecked_payload(data: bytes, offset: int) -> bytes | None:
-    """For the record of entries whose header is at `offset`."""
+    """Returns the zero-padded payload of the entries record at `offset`, without validating it."""
     body = offset + records.HEAD.size
     if body > len(data):
         return None
@@ -66,9 +65,9 @@ def _unchecked_payload(data: bytes, offset: int) -> bytes | None:
     return bytes(data[body : body + length]).ljust(length, b"\0")
 
 
-@mistake(bugs.REVIVE_CUT_ENTRIES, instead_of=recover)
-def recover_what_was_cut(files: Mapping[str, bytes]) -> Recovered:
-    """A reader that passes over whatever the snapshot covers, and so over what that had cut behind it."""
+@inject(bugs.REVIVE_CUT_ENTRIES, replaces=recover)
+def recover_truncated_entries(files: Mapping[str, bytes]) -> Recovered:
+    """Skips the entries that the snapshot covers, and so misses the truncations that they implied."""
     recovered = recover(files)
     if recovered.snapshot is None:
         return recovered

@@ -1,9 +1,9 @@
-"""Mistakes with terms and votes."""
+"""Injected bugs in terms and voting."""
 
 from __future__ import annotations
 
 from ... import bugs
-from ...variants import mistake
+from ...variants import inject
 from ..campaign import Campaign
 from ..log import Log
 from ..messages import Message, RequestVote, VoteResponse
@@ -13,34 +13,34 @@ from ..state import State
 from ..types import HardState, NodeId, Role
 
 
-@mistake(bugs.FORGET_VOTE, instead_of=State)
+@inject(bugs.FORGET_VOTE, replaces=State)
 class ForgetsItsVote(State):
-    def _recall(self, hard_state: HardState) -> None:
+    def _restore_hard_state(self, hard_state: HardState) -> None:
         self.term, self.vote = hard_state.term, None
 
 
-@mistake(bugs.FORGET_TERM, instead_of=State)
+@inject(bugs.FORGET_TERM, replaces=State)
 class ForgetsItsTerm(State):
-    """Its log is stored, so why store the term too? For terms in which nothing was appended."""
+    """Derives the term from the log, which loses terms in which nothing was appended."""
 
-    def _recall(self, hard_state: HardState) -> None:
+    def _restore_hard_state(self, hard_state: HardState) -> None:
         self.term, self.vote = self.log.last_term, None
 
 
-@mistake(bugs.VOTE_WITHOUT_LOG_CHECK, instead_of=Log)
-class TakesAnyLogForUpToDate(Log):
+@inject(bugs.VOTE_WITHOUT_LOG_CHECK, replaces=Log)
+class SkipsLogCheck(Log):
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
         return True
 
 
-@mistake(bugs.VOTE_TWICE, instead_of=Raft)
-class VotesForEverybody(Raft):
+@inject(bugs.VOTE_TWICE, replaces=Raft)
+class VotesTwice(Raft):
     def _grants_vote(self, candidate: NodeId, request: RequestVote) -> bool:
         return self._state.log.is_up_to_date(request.last_index, request.last_term)
 
 
-@mistake(bugs.FREE_VOTE_ON_STEP_DOWN, instead_of=Raft)
-class ForgetsItsVoteWithItsRole(Raft):
+@inject(bugs.FREE_VOTE_ON_STEP_DOWN, replaces=Raft)
+class ClearsVoteOnStepDown(Raft):
     def _become_follower(self, term: int) -> None:
         steps_down = self._state.role is not Role.FOLLOWER and term == self._state.term
         super()._become_follower(term)
@@ -48,15 +48,15 @@ class ForgetsItsVoteWithItsRole(Raft):
             self._state.vote_for(None)
 
 
-@mistake(bugs.COUNT_OLD_VOTES, instead_of=Raft)
+@inject(bugs.COUNT_OLD_VOTES, replaces=Raft)
 class CountsOldVotes(Raft):
-    def _settle_term(self, sender: NodeId, kind: type, message: Message) -> bool:
+    def _check_term(self, sender: NodeId, kind: type, message: Message) -> bool:
         if kind is VoteResponse and message.term < self._state.term:
             return True
-        return super()._settle_term(sender, kind, message)
+        return super()._check_term(sender, kind, message)
 
 
-@mistake(bugs.SHORT_MAJORITY, instead_of=Campaign)
+@inject(bugs.SHORT_MAJORITY, replaces=Campaign)
 class WinsWithHalf(Campaign):
     @property
     def result(self) -> VoteResult:
