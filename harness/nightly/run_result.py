@@ -38,7 +38,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
     return msgspec.structs.replace(
         _entry(run, outcome, *reasons),
         failures=flatten_groups(failure_groups({"options": {"system": run.tested.system}}, verdict)),
-        extract_metrics={} if starved else extract_metrics(verdict),
+        figures={} if starved else extract_metrics(verdict),
     )
 
 

@@ -53,7 +53,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     branch: str | None = None
     operations: int | None = None
     interrupted: Any = None
-    extract_metrics: dict[str, float] = {}
+    metrics: dict[str, float] = {}
     failures: tuple[ObservedFailure, ...] = ()
     comments: int = 0
     cause: Why | None = None
@@ -140,7 +140,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         operations=result.operations.total,
         interrupted=result.interrupted,
         cause=_cause(verdict),
-        extract_metrics=extract_metrics(verdict),
+        metrics=extract_metrics(verdict),
         failures=tuple(ObservedFailure(found, texts[0]) for found, texts in texts_by.items()),
     )
     words = {found: "\n".join([_names(found), *texts[:MOST_TEXTS]]) for found, texts in texts_by.items()}

@@ -187,7 +187,7 @@ def test_the_page_says_what_it_holds(tmp_path: Path) -> None:
     lines = write_messages(folder, 5000, THREE)
     page = Page(render(folder))
     total = sum(line["event"] == "send" for line in lines)
-    assert f"Of {total:,} messages, 4,000 are embedded here" in " ".join(page.text.split())
+    assert f"This page contains 4,000 of {total:,} messages" in " ".join(page.text.split())
     assert "at the anomaly" in page.text
     data = page.json("messages-data")
     assert data["count"] == 4000
