@@ -26,6 +26,11 @@ def canonical(value: Any) -> Hashable:
     raise TypeError(f"{value!r} is not a JSON value")
 
 
+def is_integer(value: object) -> bool:
+    """Returns True for a JSON integer. Unlike `isinstance`, it rejects booleans."""
+    return type(value) is int
+
+
 def from_canonical(form: Any) -> Any:
     """Converts a canonical form back to its JSON value."""
     match form:

@@ -46,7 +46,7 @@ class Budget:
     map: Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]] = serial_map
     """Order-preserving map over independent items; function and items must pickle."""
 
-    tell: Callable[[int, int], None] = lambda done, of: None
+    report_progress: Callable[[int, int], None] = lambda done, total: None
     """Progress callback for work done without `map`. It receives the number of finished parts and their total."""
 
     def spend(self) -> None:
@@ -64,7 +64,7 @@ class Recording:
     """Node name -> the records of its trace.jsonl, in the order written (docs/reference/trace-format.md)."""
     logs: Mapping[str, str] = field(default_factory=dict)
     """Node name -> its server's log."""
-    asked_faults: Sequence[str] = ()
+    requested_faults: Sequence[str] = ()
     """The kinds of fault that the experiment requested."""
     statuses: Sequence[Mapping[str, Any]] = ()
     """The status polls from status.jsonl. They are used for measurements and never affect a verdict."""

@@ -19,39 +19,51 @@ import numpy as np
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.lines import (
     ABSENT,
-    ALONE,
     FAIL,
     INFO,
     INVOKE,
     NULL,
     OK,
     OTHER,
+    SCALAR,
     Column,
     EventColumns,
-    Lines,
+    Interner,
+    LazyEvents,
     Mask,
-    Names,
     Values,
     codes,
-    is_from_null,
+    is_null_first_pair,
 )
 from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
 
-__all__ = ["FAIL", "INFO", "INVOKE", "NONE", "OK", "Column", "Mask", "Names", "NotWhole", "Operations", "Unpaired"]
+__all__ = [
+    "FAIL",
+    "INFO",
+    "INVOKE",
+    "NONE",
+    "OK",
+    "Column",
+    "Interner",
+    "Mask",
+    "NonIntegerValue",
+    "Operations",
+    "PairingError",
+]
 
 _F, _KEY, _OUTCOME, _INVOKED, _RETURNED = map(attrgetter, ("f", "key", "outcome", "invoked", "returned"))
 _TYPES: Final = {OK: EventType.OK, FAIL: EventType.FAIL, INFO: EventType.INFO}
 NONE: Final = -1
 """Marks a row without a value."""
-SMALL: Final = 1 << 15
+INT16_LIMIT: Final = 1 << 15
 """Numbers below this fit in int16, which numpy sorts several times faster."""
 
 
-class Unpaired(Exception):
-    """The events cannot be paired; `pair` says where and why."""
+class PairingError(Exception):
+    """The events cannot be paired. `pair` reports the line and the reason."""
 
 
-class NotWhole(Exception):
+class NonIntegerValue(Exception):
     """Some value is not an integer, null, or a pair of these."""
 
 
@@ -61,7 +73,9 @@ class Operations(Table):
     `f` and `key` hold numbers into `fs` and `keys`, `outcome` OK, FAIL or INFO, `invoked` and `returned` event indexes
     as in Operation."""
 
-    def __init__(self, source: _Source, rows: Column | None, columns: Sequence[Column], fs: Names, keys: Names) -> None:
+    def __init__(
+        self, source: _Source, rows: Column | None, columns: Sequence[Column], fs: Interner, keys: Interner
+    ) -> None:
         self._source = source
         self._rows = rows
         self._cache: tuple[Operation, ...] | None = None
@@ -71,11 +85,11 @@ class Operations(Table):
     @classmethod
     def paired(cls, events: Sequence[Event]) -> Operations:
         """Pairs invocations with completions. Raises Unpaired."""
-        columns = events.columns if isinstance(events, Lines) else EventColumns.of(events)
+        columns = events.columns if isinstance(events, LazyEvents) else EventColumns.of(events)
         invoke, completion = _pairs(columns)
         f, key, has = columns.f, columns.key, completion != NONE
         if np.any(f[invoke[has]] != f[completion[has]]) or np.any(key[invoke[has]] != key[completion[has]]):
-            raise Unpaired
+            raise PairingError
         outcome = np.where(has, columns.type[completion], INFO)
         returned = np.where(outcome == INFO, PENDING, columns.index[completion])
         source = _Events(events, columns, invoke, completion)
@@ -87,7 +101,7 @@ class Operations(Table):
         """Converts existing operations to columns."""
         if isinstance(operations, Operations):
             return operations
-        fs, keys = Names(), Names()
+        fs, keys = Interner(), Interner()
         columns = (
             fs.numbers(map(_F, operations)),
             keys.numbers(map(_KEY, operations)),
@@ -141,7 +155,7 @@ class Operations(Table):
 
     def durations_ns(self) -> Mapping[tuple[str, str | None], Column]:
         rows = np.flatnonzero(self.outcome == OK)
-        reads = Names()
+        reads = Interner()
         durations, read = (
             self._source.durations_ns(self._positions(rows)),
             self._source.reads(self._positions(rows), reads),
@@ -168,17 +182,17 @@ class Operations(Table):
         """Returns `Event.actual` for each row, which must have a completion."""
         return self._source.actuals(self._positions(rows))
 
-    def whole_values(self, rows: Column) -> tuple[Column, Column]:
-        """Like `values`, but returns the two arrays of `Values`. Raises NotWhole."""
-        return self._source.whole_values(self._positions(rows), self.outcome[rows] == OK, self.with_f(*READS)[rows])
+    def integer_values(self, rows: Column) -> tuple[Column, Column]:
+        """Like `values`, but returns the two arrays of `Values`. Raises NonIntegerValue."""
+        return self._source.integer_values(self._positions(rows), self.outcome[rows] == OK, self.with_f(*READS)[rows])
 
-    def whole_actuals(self, rows: Column) -> tuple[Column, Column]:
-        """Like `actuals`, but returns the two arrays of `Values`. Raises NotWhole."""
-        return self._source.whole_actuals(self._positions(rows))
+    def integer_actuals(self, rows: Column) -> tuple[Column, Column]:
+        """Like `actuals`, but returns the two arrays of `Values`. Raises NonIntegerValue."""
+        return self._source.integer_actuals(self._positions(rows))
 
-    def asked_from_null(self) -> Mask:
+    def has_null_first_argument(self) -> Mask:
         """Returns a mask of the operations whose argument is a pair that starts with null."""
-        return self._source.asked_from_null(self._positions(np.arange(len(self))))
+        return self._source.has_null_first_argument(self._positions(np.arange(len(self))))
 
     def processes(self, rows: Column) -> list[int]:
         """Returns `Operation.process` for each row."""
@@ -224,7 +238,7 @@ class _Events:
 
     def operations(self, positions: Column) -> Iterator[Operation]:
         many = 4 * len(positions) > len(self._invoke)  # then decoding all events at once is faster
-        events = self._events.whole() if many and isinstance(self._events, Lines) else self._events
+        events = self._events.whole() if many and isinstance(self._events, LazyEvents) else self._events
         ends = self._completion[positions].tolist()
         completions = (events[ended] if ended != NONE else None for ended in ends)
         return map(operation, map(events.__getitem__, self._invoke[positions].tolist()), completions)
@@ -247,18 +261,18 @@ class _Events:
     def actuals(self, positions: Column) -> list[Any]:
         return self._columns.actuals.at(self._completion[positions])
 
-    def whole_values(self, positions: Column, ok: Mask, read: Mask) -> tuple[Column, Column]:
+    def integer_values(self, positions: Column, ok: Mask, read: Mask) -> tuple[Column, Column]:
         values = self._columns.values
         events = np.where(ok, self._completion[positions], self._invoke[positions])
-        no_response = np.flatnonzero(ok & ~read & (values.first[events] == NULL) & (values.second[events] == ALONE))
+        no_response = np.flatnonzero(ok & ~read & (values.first[events] == NULL) & (values.second[events] == SCALAR))
         events[no_response] = self._invoke[positions[no_response]]
         return _integers(values, events)
 
-    def whole_actuals(self, positions: Column) -> tuple[Column, Column]:
+    def integer_actuals(self, positions: Column) -> tuple[Column, Column]:
         return _integers(self._columns.actuals, self._completion[positions])
 
-    def asked_from_null(self, positions: Column) -> Mask:
-        return self._columns.values.from_null(self._invoke[positions])
+    def has_null_first_argument(self, positions: Column) -> Mask:
+        return self._columns.values.null_first_pairs(self._invoke[positions])
 
     def processes(self, positions: Column) -> list[Any]:
         names = self._columns.processes.all()
@@ -267,7 +281,7 @@ class _Events:
     def durations_ns(self, positions: Column) -> Column:
         return self._columns.time[self._completion[positions]] - self._columns.time[self._invoke[positions]]
 
-    def reads(self, positions: Column, names: Names) -> Column:
+    def reads(self, positions: Column, names: Interner) -> Column:
         own = names.numbers(self._columns.reads.all())
         return own[self._columns.read[self._invoke[positions]]]
 
@@ -275,7 +289,7 @@ class _Events:
 def _integers(values: Values, rows: Column) -> tuple[Column, Column]:
     first = values.first[rows]
     if (first == OTHER).any():
-        raise NotWhole
+        raise NonIntegerValue
     return first, values.second[rows]
 
 
@@ -296,15 +310,15 @@ class _Objects:
         completions = (self._operations[at].completion for at in positions.tolist())
         return [completion.actual for completion in completions if completion is not None]
 
-    def whole_values(self, positions: Column, ok: Mask, read: Mask) -> tuple[Column, Column]:
-        raise NotWhole
+    def integer_values(self, positions: Column, ok: Mask, read: Mask) -> tuple[Column, Column]:
+        raise NonIntegerValue
 
-    def whole_actuals(self, positions: Column) -> tuple[Column, Column]:
-        raise NotWhole
+    def integer_actuals(self, positions: Column) -> tuple[Column, Column]:
+        raise NonIntegerValue
 
-    def asked_from_null(self, positions: Column) -> Mask:
+    def has_null_first_argument(self, positions: Column) -> Mask:
         return np.fromiter(
-            (is_from_null(each.invoke.value) for each in self.operations(positions)), np.bool_, len(positions)
+            (is_null_first_pair(each.invoke.value) for each in self.operations(positions)), np.bool_, len(positions)
         )
 
     def processes(self, positions: Column) -> list[int]:
@@ -315,7 +329,7 @@ class _Objects:
         durations = (ended.time - began.time for began, ended in pairs if ended is not None)
         return np.fromiter(durations, np.int64, len(positions))
 
-    def reads(self, positions: Column, names: Names) -> Column:
+    def reads(self, positions: Column, names: Interner) -> Column:
         return names.numbers(each.invoke.read for each in self.operations(positions))
 
 
@@ -327,9 +341,9 @@ def _pairs(columns: EventColumns) -> tuple[Column, Column]:
     names, process, types = columns.processes.all(), columns.process, columns.type
     client = np.array([isinstance(name, int) for name in names], np.bool_)
     if any(not isinstance(name, int) and name != NEMESIS for name in names):
-        raise Unpaired
+        raise PairingError
     position = np.flatnonzero(client[process]) if len(client) else np.zeros(0, np.int64)
-    process = process[position].astype(np.int16 if len(names) < SMALL else np.int32)
+    process = process[position].astype(np.int16 if len(names) < INT16_LIMIT else np.int32)
     order = np.argsort(process, kind="stable")
     position, process = position[order], process[order]
     begins = types[position] == INVOKE
@@ -338,7 +352,7 @@ def _pairs(columns: EventColumns) -> tuple[Column, Column]:
     after_invoke = follows.copy()
     after_invoke[1:] &= begins[:-1]
     if np.any(begins & after_invoke) or np.any(~begins & ~after_invoke):
-        raise Unpaired
+        raise PairingError
     at = np.flatnonzero(begins)
     completion = np.full(len(at), NONE, np.int64)
     has = np.zeros(len(at), np.bool_)

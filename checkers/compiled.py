@@ -4,7 +4,7 @@ A compiled function uses only numpy arrays, numbers and other compiled functions
 a second on the first call and is cached in NUMBA_CACHE_DIR, next to the source, or in the user's cache directory. It
 pays off only for large histories; small ones use a plain Python version, which is also the reference in tests.
 
-Importing numba takes half a second, so compiled functions live in modules named kernels.py that callers import late.
+Importing numba takes half a second, so compiled functions live in their own modules, which callers import late.
 """
 
 from __future__ import annotations

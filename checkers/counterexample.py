@@ -9,52 +9,52 @@ from typing import Final, Generic, Protocol, TypeVar
 
 from raftstorm.checkers.history import Operation
 
-MOST_TOLD: Final = 12
+MAX_DESCRIBED: Final = 12
 """The maximum number of operations that a description lists."""
 
-Story = tuple[str, str, Sequence[Operation]]
+Description = tuple[str, str, Sequence[Operation]]
 """An anomaly's kind and text, and any operations outside the counterexample that the text mentions."""
 
 
-class Invoked(Protocol):
+class HasInvocation(Protocol):
     @property
     def invoked(self) -> int:
         """The event index of the invocation."""
 
 
-Action = TypeVar("Action", bound=Invoked, covariant=True)
+Action = TypeVar("Action", bound=HasInvocation, covariant=True)
 
 
-class Shrunk(Protocol[Action]):
+class HasCore(Protocol[Action]):
     @property
     def core(self) -> Sequence[Action]:
-        """The operations that contradict each other."""
+        """The operations that have no valid order."""
 
 
 @dataclass(frozen=True)
 class Case(Generic[Action]):
-    shrunk: Shrunk[Action]
+    counterexample: HasCore[Action]
     operations: Sequence[Operation]
 
     @cached_property
     def core(self) -> Sequence[Action]:
-        return self.shrunk.core
+        return self.counterexample.core
 
     @cached_property
     def by_index(self) -> Mapping[int, Operation]:
         return {operation.invoked: operation for operation in self.operations}
 
-    def op(self, action: Invoked) -> Operation:
+    def op(self, action: HasInvocation) -> Operation:
         return self.by_index[action.invoked]
 
 
-def listed(descriptions: Sequence[str]) -> str:
+def join_limited(descriptions: Sequence[str]) -> str:
     """Joins the first descriptions and counts the rest."""
-    more = len(descriptions) - MOST_TOLD
-    return "; ".join(descriptions[:MOST_TOLD]) + (f"; and {more} more" if more > 0 else "")
+    more = len(descriptions) - MAX_DESCRIBED
+    return "; ".join(descriptions[:MAX_DESCRIBED]) + (f"; and {more} more" if more > 0 else "")
 
 
-def together(descriptions: Sequence[str]) -> str:
+def join_and(descriptions: Sequence[str]) -> str:
     """Joins descriptions as 'one, two and three'."""
     return ", ".join(descriptions[:-1]) + " and " + descriptions[-1]
 

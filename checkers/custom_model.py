@@ -26,14 +26,13 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, NotOfModel, OutOfTime, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.linearizability.operation_text import ends, value
+from raftstorm.checkers.linearizability.operation_text import interval, value
 from raftstorm.checkers.models.model import Action, Call, Model, State, read_actions
-from raftstorm.checkers.objects.checker import ObjectResult
 from raftstorm.checkers.objects.decide import SEARCH
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable
+from raftstorm.checkers.objects.outcome import Linearizable, Violation
 from raftstorm.checkers.objects.search import search
-from raftstorm.checkers.objects.shrink import Effort, shrink
-from raftstorm.checkers.per_key import together
+from raftstorm.checkers.objects.shrink import ShrinkBudget, shrink
+from raftstorm.checkers.per_key import KeyResult, merge_key_results
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MAX_SHRUNK: Final = 100
@@ -100,15 +99,15 @@ class StepLinearizability:
         """Raises NotOfModel if the model raises an exception."""
         partitions = self._partitions([op for op in recording.history.operations if op.outcome is not EventType.FAIL])
         as_text = str if len({*map(str, partitions)}) == len(partitions) else repr
-        results: dict[str | None, ObjectResult | None] = {}
+        results: dict[str | None, KeyResult | None] = {}
         for done, (key, operations) in enumerate(partitions.items()):
-            budget.tell(done, len(partitions))
+            budget.report_progress(done, len(partitions))
             name = None if key is None else as_text(key)
             try:
                 results[name] = self._check_partition(operations, budget)
             except OutOfTime:
                 results[name] = None
-        return together(self.name, results)
+        return merge_key_results(self.name, results)
 
     def _partitions(self, operations: list[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         partition = getattr(self.model, "partition", None)
@@ -122,7 +121,7 @@ class StepLinearizability:
                 raise NotOfModel(op.invoked, f"partition() raised {describe_exception(error)}") from error
         return partitions
 
-    def _check_partition(self, operations: Sequence[Operation], budget: Budget) -> ObjectResult:
+    def _check_partition(self, operations: Sequence[Operation], budget: Budget) -> KeyResult:
         try:
             initial = self.model.initial if self.initial is msgspec.UNSET else self.initial
             model = _Adapter(self.model, initial() if callable(initial) else initial)
@@ -132,9 +131,9 @@ class StepLinearizability:
         outcome = search(model, actions, budget)
         why = "the model is a step function"
         if isinstance(outcome, Linearizable):
-            return ObjectResult(Verdict.VALID, SEARCH, why, len(actions), [each.invoked for each in outcome.witness])
+            return KeyResult(Verdict.VALID, SEARCH, why, len(actions), [each.invoked for each in outcome.witness])
         anomaly = _explain(model, {op.invoked: op for op in operations}, actions, outcome, budget)
-        return ObjectResult(Verdict.INVALID, SEARCH, why, len(actions), anomalies=[anomaly])
+        return KeyResult(Verdict.INVALID, SEARCH, why, len(actions), anomalies=[anomaly])
 
 
 def _to_op(op: Operation) -> Op:
@@ -197,7 +196,7 @@ class _Adapter(Model):
     def start(self) -> State:
         return self._start
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         return ()
 
     def calls(self, operation: Operation) -> Call | None:
@@ -230,7 +229,7 @@ def _explain(
     model: _Adapter,
     operations: Mapping[int, Operation],
     actions: Sequence[Action],
-    outcome: Contradiction,
+    outcome: Violation,
     budget: Budget,
 ) -> Anomaly:
     """Returns a minimized counterexample or, if that is too costly, the rejected operation with its neighbors."""
@@ -240,9 +239,9 @@ def _explain(
     core, minimal, size = [*before[-MAX_DESCRIBED:], *concurrent], False, len(before) + len(concurrent)
     if len(outcome.actions) <= MAX_SHRUNK:
         limit = model.steps + SHRINK_STEPS
-        effort = Effort(Budget(seconds_left=lambda: budget.seconds_left() if model.steps < limit else 0.0))
-        effort.explaining()
-        shrunk = shrink(model, actions, outcome, effort)
+        shrink_budget = ShrinkBudget(Budget(seconds_left=lambda: budget.seconds_left() if model.steps < limit else 0.0))
+        shrink_budget.start_shrinking()
+        shrunk = shrink(model, actions, outcome, shrink_budget)
         if shrunk.minimal or len(shrunk.core) < len(core):
             core, minimal, size = [*shrunk.core], shrunk.minimal, len(shrunk.core)
     text = f"the model rejects {_describe(operations[rejected.invoked])} in every order"
@@ -277,4 +276,4 @@ def _state_before(model: _Adapter, actions: Sequence[Action], rejected: Action, 
 def _describe(op: Operation) -> str:
     argument, response = op.invoke.value, _to_op(op).output
     result = "" if argument is not None and canonical(op.value) == canonical(argument) else f" → {value(response)}"
-    return f"process {op.process}'s {op.f}({'' if argument is None else value(argument)}){result} {ends(op)}"
+    return f"process {op.process}'s {op.f}({'' if argument is None else value(argument)}){result} {interval(op)}"

@@ -26,7 +26,7 @@ NOTE: Final = "note"
 """A nemesis event that carries a user's note in `value["text"]`."""
 
 
-MOST_TIME_NS: Final = 1 << 62
+MAX_TIME_NS: Final = 1 << 62
 """146 years, which leaves room for arithmetic in 64-bit integers."""
 
 
@@ -38,11 +38,11 @@ class EventType(StrEnum):
 
 
 class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=False):
-    """One line of history.jsonl. The optional fields are left out of the line when they have no value."""
+    """One line of history.jsonl. Optional fields without a value are omitted."""
 
     index: int
     """Position in the history, from 0, without gaps."""
-    time: Annotated[int, msgspec.Meta(le=MOST_TIME_NS)]
+    time: Annotated[int, msgspec.Meta(le=MAX_TIME_NS)]
     """Nanoseconds since the run began, never decreasing."""
     process: int | str
     """A client process, or NEMESIS."""

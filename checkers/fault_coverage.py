@@ -1,8 +1,7 @@
-"""Fault coverage: did the requested faults really take effect?
+"""Checks that the requested faults took effect.
 
-A fault counts only with evidence from what it hit, recorded on the nemesis events: `ok` for a begin or an end that took
-effect, `fail` for one that did not, `info` if the harness lost control. If a requested kind of fault never took effect,
-the run is unknown, not valid.
+A fault counts only with evidence from its target, recorded on the nemesis events: `ok` if it took effect, `fail` if it
+did not, `info` if the harness lost control. If a requested kind never took effect, the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -24,9 +23,11 @@ class FaultCoverage:
     name: str = "faults"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        table = coverage(recording.history.nemesis, recording.asked_faults)
-        asked = [row for row in table if row["kind"] in recording.asked_faults]  # the rest were injected manually
-        reasons = [reason for row in asked if (reason := _missing(row))]
+        table = coverage(recording.history.nemesis, recording.requested_faults)
+        requested = [
+            row for row in table if row["kind"] in recording.requested_faults
+        ]  # the rest were injected manually
+        reasons = [reason for row in requested if (reason := _missing(row))]
         if (bypass := _bypass(recording.history.nemesis)) and not any(bypass in reason for reason in reasons):
             reasons.append(f"traffic bypassed a partition: {bypass}")
         return Result(
@@ -47,7 +48,7 @@ def _missing(row: Mapping[str, Any]) -> str | None:
 
 
 def _bypass(nemesis: Sequence[Event]) -> str | None:
-    """Describe the first bypass. A single one casts doubt on every partition of the run."""
+    """Describes the first bypass. A single one casts doubt on every partition of the run."""
     for event in nemesis:
         if isinstance(event.evidence, dict):
             for details in (event.evidence, event.evidence.get("begin")):
@@ -56,9 +57,9 @@ def _bypass(nemesis: Sequence[Event]) -> str | None:
     return None
 
 
-def coverage(nemesis: Sequence[Event], asked_kinds: Sequence[str]) -> list[dict[str, Any]]:
+def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[dict[str, Any]]:
     """Counts the requested, effective and healed faults of each kind, with the latest reason for a failure."""
-    kinds = dict.fromkeys([*asked_kinds, *(event.f for event in nemesis if event.fault is not None)])
+    kinds = dict.fromkeys([*requested_kinds, *(event.f for event in nemesis if event.fault is not None)])
     rows = {kind: {"kind": kind, "asked": 0, "effective": 0, "lifted": 0, "reason": None} for kind in kinds}
     for event in nemesis:
         if event.fault is not None:

@@ -18,10 +18,10 @@ import msgspec
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 
 if TYPE_CHECKING:
-    from raftstorm.checkers.lines import Lines
+    from raftstorm.checkers.lines import LazyEvents
 
 __all__ = ["LONG", "PENDING", "READS", "History", "HistoryError", "Operation", "decode", "encode", "pair"]
 
@@ -48,7 +48,7 @@ class History:
     ambiguous_nil: bool = False
     """True if the file does not say what a read of nil means (see nil_reads.py)."""
     conflicting_times: Sequence[int] = ()
-    """The recorded timestamp of each event, if they contradict the order of the events (see time_order.py)."""
+    """The recorded timestamp of each event, if they contradict the order of the events (see timestamp_order.py)."""
 
     def annotated(self, **fields: Any) -> History:
         """Returns a copy with other metadata. Unlike `replace`, it keeps the operations that are already paired."""
@@ -72,9 +72,9 @@ class History:
     def operations(self) -> Sequence[Operation]:
         """Client operations in order of invocation. Raises HistoryError if pairing fails."""
         if len(self.events) >= LONG:
-            from raftstorm.checkers.columns import Operations, Unpaired  # imports numpy
+            from raftstorm.checkers.columns import Operations, PairingError  # imports numpy
 
-            with contextlib.suppress(Unpaired):
+            with contextlib.suppress(PairingError):
                 return Operations.paired(self.events)
         try:
             return tuple(pair(self.events))
@@ -95,25 +95,25 @@ class History:
 
     @cached_property
     def nemesis(self) -> Sequence[Event]:
-        if (lines := as_lines(self.events)) is not None:
-            return tuple(lines.of_process(NEMESIS))
+        if (lines := as_lazy_events(self.events)) is not None:
+            return tuple(lines.for_process(NEMESIS))
         return tuple(event for event in self.events if event.process == NEMESIS)
 
     @cached_property
     def read_modes(self) -> Collection[str]:
         """The read modes that occur in the history."""
-        if (lines := as_lines(self.events)) is not None:
+        if (lines := as_lazy_events(self.events)) is not None:
             return {mode for mode in lines.columns.reads.all() if isinstance(mode, str)}
         return {event.read for event in self.events if event.read is not None}
 
 
-def as_lines(events: Sequence[Event]) -> Lines | None:
+def as_lazy_events(events: Sequence[Event]) -> LazyEvents | None:
     """Returns the events if they are stored in columns, otherwise None."""
     if isinstance(events, list | tuple):
         return None
-    from raftstorm.checkers.lines import Lines
+    from raftstorm.checkers.lines import LazyEvents
 
-    return events if isinstance(events, Lines) else None
+    return events if isinstance(events, LazyEvents) else None
 
 
 _decoder = msgspec.json.Decoder(Event)
@@ -127,26 +127,25 @@ def encode(event: Event) -> bytes:
 
 
 def decode(data: bytes) -> History:
-    """Reads history.jsonl. An incomplete last line was cut off while it was being written, and is left out (History.cut
-    says so); anything else that is not an event raises HistoryError with its line number."""
+    """Parses history.jsonl. Drops a truncated last line (see `History.cut`); other bad lines raise HistoryError."""
     data = data.removeprefix(codecs.BOM_UTF8)
     end, cut = complete_lines(data)
     lines: Sequence[int] = ()
-    events = _fast(data, end)
+    events = _decode_bulk(data, end)
     if events is None:
-        events, lines = _line_by_line(data[:end])
+        events, lines = _decode_by_line(data[:end])
     reject_null_padding(events, lines)
     return History(events, cut=cut, lines=lines)
 
 
-def _fast(data: bytes, end: int) -> Sequence[Event] | None:
+def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
     """Decodes in bulk. Returns None for blank or invalid lines, whose numbers this path cannot report."""
     try:
         if end >= LARGE_BYTES:
-            from raftstorm.checkers.lines import Lines
+            from raftstorm.checkers.lines import LazyEvents
 
             with paused_gc():
-                return Lines.decoded(data, end)
+                return LazyEvents.decoded(data, end)
         events = _decoder.decode_lines(memoryview(data)[:end])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, struct.error):
         return None
@@ -156,18 +155,18 @@ def _fast(data: bytes, end: int) -> Sequence[Event] | None:
 
 def complete_lines(data: bytes) -> tuple[int, bool]:
     """Returns the end of the last complete line, and whether a truncated one follows."""
-    end = _stripped(data, len(data))
+    end = _strip_end(data, len(data))
     last = data.rfind(b"\n", 0, end) + 1
     if end == last or b"\n" in data[end:]:
         return end, False
     try:
         msgspec.json.decode(data[last:end])  # a truncated object never parses
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        return _stripped(data, last), True
+        return _strip_end(data, last), True
     return end, False
 
 
-def _stripped(data: bytes, end: int) -> int:
+def _strip_end(data: bytes, end: int) -> int:
     while end and data[end - 1] in b" \t\r\n":
         end -= 1
     return end
@@ -191,14 +190,14 @@ def paused_gc() -> Iterator[None]:
             gc.enable()
 
 
-def _line_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
+def _decode_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
     """Returns the events, and their line numbers if some lines are blank. Accepts integers written as 1000000.0."""
     events: list[Event] = []
     lines: list[int] = []
     for number, line in enumerate(io.BytesIO(data), start=1):
         if not line.strip():
             continue
-        event = _event(number, line)
+        event = _decode_event(number, line)
         if event.index != len(events):
             raise HistoryError(number, f"index {event.index} should be {len(events)}")
         events.append(event)
@@ -206,13 +205,13 @@ def _line_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
     return events, lines if lines and lines[-1] != len(lines) else ()
 
 
-def _event(number: int, line: bytes) -> Event:
+def _decode_event(number: int, line: bytes) -> Event:
     try:
         return _decoder.decode(line)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
             return _lax_decoder.decode(line)
-        raise HistoryError(number, f"not an event: {plainly(error)}") from error
+        raise HistoryError(number, f"not an event: {describe_validation_error(error)}") from error
     except RecursionError:
         raise HistoryError(number, "not an event: brackets are nested too deeply") from None
 

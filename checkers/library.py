@@ -34,8 +34,8 @@ from raftstorm.checkers.model_catalog import MODELS, Model, UnknownModel, model_
 from raftstorm.checkers.model_inference import infer_model
 from raftstorm.checkers.nil_reads import check_both_meanings
 from raftstorm.checkers.responses import has_false_response, normalize_responses
-from raftstorm.checkers.runner import judge_one
-from raftstorm.checkers.stats import unless_nothing_succeeded
+from raftstorm.checkers.runner import run_checker
+from raftstorm.checkers.stats import require_success
 from raftstorm.checkers.timestamp_order import check_both_orders
 from raftstorm.checkers.verdict import Result, Verdict, merge
 
@@ -72,15 +72,15 @@ def checker_for(model: AnyModel, *, initial: Any = DEFAULT, expect: str | None =
 
 
 def _checker_for_level(model: Model, level: str) -> Checker:
-    if model.promising is None:
-        names = " and ".join(name for name, each in MODELS.items() if each.promising is not None)
+    if model.checker_for_level is None:
+        names = " and ".join(name for name, each in MODELS.items() if each.checker_for_level is not None)
         raise UnknownLevel(f"--expect applies only to {names}: the {model.name} model has no isolation level.")
-    from raftstorm.checkers.transactions.isolation_levels import ALIASES, STRONGER, canonical_model
+    from raftstorm.checkers.transactions.isolation_levels import ALIASES, WEAKER_LEVELS, canonical_model
 
     try:
-        return model.promising(canonical_model(level))
+        return model.checker_for_level(canonical_model(level))
     except ValueError as error:
-        hint = suggest(level, (*STRONGER, *ALIASES))
+        hint = suggest(level, (*WEAKER_LEVELS, *ALIASES))
         raise UnknownLevel(f"There is no isolation level named {level!r}: {hint}") from error
 
 
@@ -126,27 +126,27 @@ def check_all(
     def check_once(candidate: History) -> list[Result]:
         strong, weak = _normalize(candidate, model, booleans), []
         if not STRONG_READS.issuperset(strong.read_modes):
-            from raftstorm.checkers.read_modes import parted, weaker_reads  # slow to import
+            from raftstorm.checkers.read_modes import split_by_read_mode, weak_read_checker  # slow to import
 
-            split = parted(strong, model.name)
+            split = split_by_read_mode(strong, model.name)
             strong, weak = split.strong, [] if split.weaker is None else [split.weaker]
         try:
-            result = judge_one(checker, Recording(strong), model_budget, clock, let_through=(NotOfModel,))
+            result = run_checker(checker, Recording(strong), model_budget, clock, reraise=(NotOfModel,))
         except NotOfModel as error:
             raise HistoryError(candidate.line_of(error.event), f"{error.why} (checked as {model.name})") from error
         return [
-            unless_nothing_succeeded(result, candidate),
-            *(judge_one(weaker_reads(initial), Recording(part), budget(), clock) for part in weak),
+            require_success(result, candidate),
+            *(run_checker(weak_read_checker(initial), Recording(part), budget(), clock) for part in weak),
         ]
 
     if not _has_reads(model):
         return check_both_orders(history, check_once)
-    register_initial = initial if model.nil_reads_say_nothing else None
+    register_initial = initial if model.ignore_nil_reads else None
     return check_both_orders(history, lambda ordered: check_both_meanings(ordered, register_initial, check_once))
 
 
 def _has_reads(model: Model) -> bool:
-    return model.nil_reads_say_nothing or any(f in READS for f in model.functions)
+    return model.ignore_nil_reads or any(f in READS for f in model.functions)
 
 
 def _normalize(history: History, model: Model, booleans: bool) -> History:
@@ -178,9 +178,9 @@ def _combine(first: Result, second: Result) -> Result:
     )
 
 
-def validate_nil_reads(model: Model, say_nothing: bool | None) -> None:
+def validate_nil_reads(model: Model, ignore_nil: bool | None) -> None:
     """Raises BadOption if the model cannot ignore reads of nil."""
-    if say_nothing and model.functions and not _has_reads(model):
+    if ignore_nil and model.functions and not _has_reads(model):
         raise BadOption(f"--nil-reads nothing does not apply to the {model.name} model, where nil is always a value.")
 
 
@@ -189,7 +189,7 @@ def load(
     model: AnyModel | None,
     *,
     format: str = AUTO,
-    nil_reads_say_nothing: bool | None = None,
+    ignore_nil_reads: bool | None = None,
     keyed: bool | None = None,
     order: str | None = None,
 ) -> tuple[History, str]:
@@ -198,16 +198,16 @@ def load(
     The options are those of `formats.read`. Raises UnknownModel, UnknownFormat, BadOption and HistoryError."""
     entry = None if model is None else resolve_model(model)
     if entry is not None:
-        validate_nil_reads(entry, nil_reads_say_nothing)
+        validate_nil_reads(entry, ignore_nil_reads)
     custom = entry is not None and not entry.functions
     elle = not custom and entry is not MODELS["multi-register"]
     return read(
         data,
         format,
         order=order,
-        nil_reads_say_nothing=nil_reads_say_nothing,
+        ignore_nil_reads=ignore_nil_reads,
         keyed=keyed,
-        of_elle=elle,
+        elle_conventions=elle,
         verbatim=custom,
     )
 
@@ -217,7 +217,7 @@ def check_bytes(
     model: AnyModel | None = None,
     *,
     format: str = AUTO,
-    nil_reads_say_nothing: bool | None = None,
+    ignore_nil_reads: bool | None = None,
     keyed: bool | None = None,
     order: str | None = None,
     initial: Any = DEFAULT,
@@ -226,10 +226,10 @@ def check_bytes(
     clock: Callable[[], float] = lambda: 0.0,
 ) -> Result:
     """Combines `load` and `check`, and infers the model if it is None. Anomalies refer to events by index, from 0."""
-    history, _ = load(data, model, format=format, nil_reads_say_nothing=nil_reads_say_nothing, keyed=keyed, order=order)
+    history, _ = load(data, model, format=format, ignore_nil_reads=ignore_nil_reads, keyed=keyed, order=order)
     if model is None:
         model = model_named(infer_model(history))
-        validate_nil_reads(model, nil_reads_say_nothing)
+        validate_nil_reads(model, ignore_nil_reads)
         history = history.with_remark(f"Inferred the model {model.name} from the operations.")
     return check(history, model, initial=initial, expect=expect, budget=budget, clock=clock)
 

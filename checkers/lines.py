@@ -26,7 +26,7 @@ CHUNK_BYTES: Final = 1 << 18
 """Small enough for the objects of one chunk to stay in the CPU cache."""
 
 INVOKE, OK, FAIL, INFO = range(4)
-NULL, ALONE, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
+NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
 """Sentinels in `Values`: null; not a pair; the field is missing; the value is stored as an object."""
 
 
@@ -44,7 +44,7 @@ def _column(numbers: Sequence[int]) -> Column:
     return np.frombuffer(Struct(f"{len(numbers)}q").pack(*numbers), np.int64)
 
 
-class Names:
+class Interner:
     """Numbers values from 0, in order of first occurrence."""
 
     def __init__(self, *first: Hashable) -> None:
@@ -65,7 +65,7 @@ class Names:
         return list(self._numbers)
 
 
-def is_from_null(value: Any) -> bool:
+def is_null_first_pair(value: Any) -> bool:
     """Returns True for a pair whose first element is null."""
     return isinstance(value, list | tuple) and len(value) == 2 and value[0] is None
 
@@ -82,7 +82,7 @@ class Values:
     """A column of JSON values. Null, non-negative integers and pairs of these live in two arrays, others in a dict."""
 
     def __init__(self, length: int) -> None:
-        self.first, self.second = np.full(length, ABSENT), np.full(length, ALONE)
+        self.first, self.second = np.full(length, ABSENT), np.full(length, SCALAR)
         self._objects: dict[int, Any] = {}
 
     def put(self, rows: Column, values: Sequence[Any]) -> None:
@@ -102,13 +102,13 @@ class Values:
         values: list[Any] = first.tolist()
         for row in np.flatnonzero(first <= OTHER).tolist():
             values[row] = self._resolve(values[row], int(rows[row]))
-        pairs = np.flatnonzero(second != ALONE)
+        pairs = np.flatnonzero(second != SCALAR)
         for row, value in zip(pairs.tolist(), second[pairs].tolist(), strict=True):
             values[row] = [values[row], None if value == NULL else value]
         return values
 
     def is_null(self, rows: Column) -> Mask:
-        mask: Mask = ((self.first == NULL) & (self.second == ALONE))[rows]
+        mask: Mask = ((self.first == NULL) & (self.second == SCALAR))[rows]
         return mask
 
     def equal(self, left: Column, right: Column) -> Mask:
@@ -120,12 +120,12 @@ class Values:
         mask[rest] = [self._objects[one] == self._objects[other] for one, other in pairs]
         return mask
 
-    def from_null(self, rows: Column) -> Mask:
-        """Applies `is_from_null` to each row."""
+    def null_first_pairs(self, rows: Column) -> Mask:
+        """Applies `is_null_first_pair` to each row."""
         first = self.first[rows]
-        mask: Mask = (first == NULL) & (self.second[rows] != ALONE)
+        mask: Mask = (first == NULL) & (self.second[rows] != SCALAR)
         for row in np.flatnonzero(first == OTHER).tolist():
-            mask[row] = is_from_null(self._objects[int(rows[row])])
+            mask[row] = is_null_first_pair(self._objects[int(rows[row])])
         return mask
 
     def _resolve(self, sentinel: int, row: int) -> Any:
@@ -141,7 +141,7 @@ class EventColumns:
         self.index, self.time, self.key = (np.empty(length, np.int64) for _ in range(3))
         self.process, self.f, self.read = (np.empty(length, np.int32) for _ in range(3))
         self.type = np.empty(length, np.int8)
-        self.processes, self.fs, self.keys, self.reads = Names(), Names(), Names(), Names(None)
+        self.processes, self.fs, self.keys, self.reads = Interner(), Interner(), Interner(), Interner(None)
         self.values, self.actuals = Values(length), Values(length)
 
     @classmethod
@@ -175,7 +175,7 @@ def codes(types: Iterable[EventType], length: int) -> Column:
     return np.frombuffer(bytes(codes), np.uint8, length).astype(np.int64)
 
 
-class Lines(Sequence[Event]):
+class LazyEvents(Sequence[Event]):
     """A list of events that decodes each one from its JSON line on access."""
 
     def __init__(self, data: bytes, starts: Column, columns: EventColumns) -> None:
@@ -187,7 +187,7 @@ class Lines(Sequence[Event]):
         self.unknown_fields: set[str] = set()
 
     @classmethod
-    def decoded(cls, data: bytes, end: int) -> Lines | None:
+    def decoded(cls, data: bytes, end: int) -> LazyEvents | None:
         """Reads the lines before `end`. Returns None if one is blank or out of sequence; raises if one is malformed."""
         chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
         ends = [
@@ -219,11 +219,11 @@ class Lines(Sequence[Event]):
             self._cache = _decoder.decode_lines(memoryview(self._data)[: self._starts[-1]])
         return self._cache
 
-    def of_process(self, process: int | str) -> Iterator[Event]:
+    def for_process(self, process: int | str) -> Iterator[Event]:
         numbers = self.columns.processes.known([process])
         return map(self.__getitem__, np.flatnonzero(np.isin(self.columns.process, numbers)).tolist())
 
-    def longer(self, size_bytes: int) -> Iterator[Event]:
+    def longer_than(self, size_bytes: int) -> Iterator[Event]:
         """Yields the events with a non-numeric value whose lines exceed the given size."""
         rows = (np.diff(self._starts) > size_bytes) & (self.columns.values.first == OTHER)
         return map(self.__getitem__, np.flatnonzero(rows).tolist())

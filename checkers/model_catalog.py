@@ -41,9 +41,9 @@ class Model:
     initial: Any = None
     accept: Callable[[Any], None] = accept_any
     """Validates an initial value. Raises ValueError with a description of the valid ones."""
-    promising: Callable[[str], Checker] | None = None
+    checker_for_level: Callable[[str], Checker] | None = None
     """For transactions, creates the checker for a given isolation level."""
-    nil_reads_say_nothing: bool = False
+    ignore_nil_reads: bool = False
     """True for registers, where Knossos treats a read of nil as having no result (see nil_reads.py)."""
     empty: Any = None
     """The value that a read of nil stands for: the object does not exist yet."""
@@ -68,7 +68,7 @@ def accept_null(initial: Any) -> None:
 
 def _accept_integer(initial: Any) -> None:
     if type(initial) is not int:
-        raise ValueError("a whole number")
+        raise ValueError("an integer")
 
 
 def register_checker(initial: Any) -> Checker:
@@ -91,12 +91,12 @@ def rw_register(level: str = "strict-serializable") -> Checker:
 
 def _invariant_checker(name: str, initial: Any) -> Checker:
     from raftstorm.checkers.invariants import CausalReverse, LongFork, Monotonic, UniqueIds
-    from raftstorm.checkers.invariants.bank_file import LoneBank
+    from raftstorm.checkers.invariants.bank_file import BankFromFile
     from raftstorm.checkers.invariants.convergence import ConvergentCounter, ConvergentSet
 
     checkers: dict[str, Callable[[], Checker]] = {
-        "bank": lambda: LoneBank(initial),
-        "overdraft-bank": lambda: LoneBank(initial, negative_allowed=True),
+        "bank": lambda: BankFromFile(initial),
+        "overdraft-bank": lambda: BankFromFile(initial, negative_allowed=True),
         "long-fork": LongFork,
         "causal-reverse": CausalReverse,
         "monotonic": lambda: Monotonic(order="process"),  # Jepsen's workload guarantees only per-process order
@@ -154,7 +154,7 @@ def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model
     def accept(initial: Any) -> None:
         from raftstorm.checkers.models import MODELS
 
-        MODELS[name].given(initial)
+        MODELS[name].initial_calls(initial)
 
     def checker(initial: Any) -> Checker:
         from raftstorm.checkers.objects import ObjectLinearizability
@@ -166,12 +166,12 @@ def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model
 
 _COUNTER: Final[Mapping[str, Any]] = {"initial": 0, "empty": 0, "accept": _accept_integer}
 _ENTRIES: Final = (
-    _register("register", "one value per key", "read", "write", nil_reads_say_nothing=True),
+    _register("register", "one value per key", "read", "write", ignore_nil_reads=True),
     _register(
         "cas-register",
         "one value per key, with compare-and-set",
         *("read", "write", "cas"),
-        nil_reads_say_nothing=True,
+        ignore_nil_reads=True,
         booleans=("cas",),
         boolean_checker=partial(_step_checker, "cas-register"),
     ),
@@ -186,7 +186,7 @@ _ENTRIES: Final = (
     ),
     _transactions("list-append", "transactions over lists", list_append),
     _transactions("rw-register", "transactions over registers", rw_register),
-    object_model("multi-register", "atomic reads and writes of several keys", "txn", nil_reads_say_nothing=True),
+    object_model("multi-register", "atomic reads and writes of several keys", "txn", ignore_nil_reads=True),
     object_model("mutex", "a lock that any process may release", "acquire", "release"),
     object_model("owner-mutex", "a lock that only its holder may release", "acquire", "release"),
     object_model("reentrant-mutex", "a lock that its holder may acquire again", "acquire", "release"),

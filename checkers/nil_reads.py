@@ -20,11 +20,11 @@ from raftstorm.checkers.verdict import Result, Verdict, merge
 NOT_RECORDED: Final = "read-of-nil: the result was not recorded"
 
 
-def apply_nil_meaning(history: History, say_nothing: bool | None) -> History:
+def apply_nil_meaning(history: History, ignore_nil: bool | None) -> History:
     """Applies --nil-reads. With None, the history is marked as ambiguous."""
-    if say_nothing is None:
+    if ignore_nil is None:
         return history.annotated(ambiguous_nil=True)
-    return _without(history, _nil_reads(history)) if say_nothing else history
+    return _without(history, _nil_reads(history)) if ignore_nil else history
 
 
 def check_both_meanings(history: History, initial: Any, check: Callable[[History], list[Result]]) -> list[Result]:

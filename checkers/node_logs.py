@@ -1,4 +1,4 @@
-"""Scans server logs for crashes and tracebacks, which are findings whatever the clients saw.
+"""Scans server logs for crashes and tracebacks, which fail a run regardless of what the clients saw.
 
 `PATTERNS` covers Python, Go, Rust, the JVM, C and C++ with their sanitizers, Erlang, .NET and Node.js. A system can add
 patterns, and list harmless lines to ignore.
@@ -36,18 +36,18 @@ PATTERNS: Final[Mapping[str, str]] = MappingProxyType(
         "out-of-memory": r"\bOut of memory: Kill(?:ed)? process\b|\bmemory allocation of \d+ bytes failed\b",
     }
 )
-"""Name -> a regular expression that no line of a log may contain."""
-MOST_ANOMALIES: Final = 10
+"""Named regular expressions that no log line may match."""
+MAX_ANOMALIES: Final = 10
 
 
 @dataclass(frozen=True)
 class NodeLogs:
-    """Reports lines that match `patterns` but not `passed_over`. Refusing to start from a disk that the nemesis
+    """Reports lines that match `patterns` but not `ignored_patterns`. Refusing to start from a disk that the nemesis
     corrupted is correct behavior and is not reported.
     """
 
     patterns: Mapping[str, str] = field(default_factory=lambda: PATTERNS)
-    passed_over: Sequence[str] = ()
+    ignored_patterns: Sequence[str] = ()
     name: str = "node-logs"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
@@ -62,7 +62,7 @@ class NodeLogs:
         return Result(
             checker=self.name,
             verdict=Verdict.INVALID if anomalies else Verdict.VALID,
-            anomalies=anomalies[:MOST_ANOMALIES],
+            anomalies=anomalies[:MAX_ANOMALIES],
             operations=sum(log.count("\n") for log in recording.logs.values()),
             details={
                 "anomalies": len(anomalies),
@@ -73,7 +73,7 @@ class NodeLogs:
     def _scan(self, node: str, log: str, refusals: Set[str]) -> Iterator[Anomaly]:
         patterns = [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
         any_of = re.compile("|".join(f"(?:{pattern})" for pattern in self.patterns.values()) or r"(?!)")
-        ignored = [re.compile(pattern) for pattern in self.passed_over]
+        ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
         for number, line in enumerate(log.splitlines(), 1):
             if any_of.search(line) and line.strip() not in refusals and not any(p.search(line) for p in ignored):
                 name = next(name for name, pattern in patterns if pattern.search(line))

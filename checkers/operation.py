@@ -55,8 +55,7 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
 
 
 def is_irregular(op: Operation) -> bool:
-    """Returns True for a successful operation that is neither a plain read of a value nor a plainly acknowledged
-    update.
+    """Returns True for a successful operation other than a simple read or a simply acknowledged update.
 
     Only these can need the attention of responses.py and nil_reads.py. Transactions always count."""
     if op.outcome is not EventType.OK or op.completion is None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from raftstorm.checkers.history import Operation
@@ -15,7 +16,7 @@ from raftstorm.checkers.operation import Table
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 
-class KeyAnswer(Protocol):
+class KeyOutcome(Protocol):
     """The result for one key, either valid or invalid."""
 
     @property
@@ -40,13 +41,28 @@ class KeyAnswer(Protocol):
     def anomalies(self) -> Sequence[Anomaly]: ...
 
 
+@dataclass(frozen=True)
+class KeyResult:
+    """The verdict for one key, with a witness if it is valid and an anomaly if not.
+
+    A drain occurs in `witness` once per dequeue, with the last occurrence standing for all remaining ones.
+    """
+
+    verdict: Verdict
+    algorithm: str
+    why: str
+    operations: int
+    witness: Sequence[int] | None = None
+    anomalies: Sequence[Anomaly] = ()
+
+
 class Certified(Result, kw_only=True, dict=True):
     """A result with a linearization for each valid key, which tests verify. These are neither stored nor pickled."""
 
     @property
     def witnesses(self) -> Mapping[str | None, Sequence[int]]:
         """Maps each valid key to its invocation indexes in linearization order."""
-        found: Mapping[str | None, KeyAnswer] = self.__dict__.get("_valid", {})
+        found: Mapping[str | None, KeyOutcome] = self.__dict__.get("_valid", {})
         return {key: witness for key, key_result in found.items() if (witness := key_result.witness) is not None}
 
 
@@ -60,7 +76,7 @@ def by_key(operations: Sequence[Operation]) -> Mapping[str | None, Sequence[Oper
     return keys
 
 
-def together(name: str, key_results: Mapping[str | None, KeyAnswer | None]) -> Certified:
+def merge_key_results(name: str, key_results: Mapping[str | None, KeyOutcome | None]) -> Certified:
     """Combines the results of all keys. None marks a key that timed out."""
     timed_out = [key for key, key_result in key_results.items() if key_result is None]
     decided = {key: key_result for key, key_result in key_results.items() if key_result is not None}
@@ -91,14 +107,14 @@ def _timeout_reason(timed_out: Sequence[str | None], keys: int) -> str:
     return f"time ran out before {len(timed_out)} of {keys} keys could be decided ({names})"
 
 
-def _algorithms(decided: dict[str | None, KeyAnswer]) -> str:
+def _algorithms(decided: dict[str | None, KeyOutcome]) -> str:
     """Formats '<algorithm>: <keys> (<why>); ...'."""
     count = Counter(key_result.algorithm for key_result in decided.values())
     why = {key_result.algorithm: key_result.why for key_result in reversed(decided.values())}
     return "; ".join(f"{name}: {n} key{'s' * (n != 1)} ({why[name]})" for name, n in count.items())
 
 
-def _rows(key_results: Mapping[str | None, KeyAnswer | None]) -> dict[str, dict[str, Any]]:
+def _rows(key_results: Mapping[str | None, KeyOutcome | None]) -> dict[str, dict[str, Any]]:
     """Returns the details by key. There may be millions of valid keys, so equal rows are shared."""
     rows, shared = {}, {}
     for key, key_result in key_results.items():
@@ -112,7 +128,7 @@ def _rows(key_results: Mapping[str | None, KeyAnswer | None]) -> dict[str, dict[
     return rows
 
 
-def _row(key_result: KeyAnswer | None) -> dict[str, Any]:
+def _row(key_result: KeyOutcome | None) -> dict[str, Any]:
     if key_result is None:
         return {"verdict": Verdict.UNKNOWN.value}
     return {"verdict": key_result.verdict.value, "operations": key_result.operations, "algorithm": key_result.algorithm}

@@ -10,11 +10,11 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from raftstorm.checkers.consistency import Level, Promises, ReadConsistency
+from raftstorm.checkers.consistency import Guarantees, Level, ReadConsistency
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.history import READS, History, HistoryError
 
-PROMISED: Final[Promises] = {
+GUARANTEES: Final[Guarantees] = {
     "linearizable": (Level.LINEARIZABLE,),
     "lease": (Level.LINEARIZABLE,),
     "sequential": (Level.SEQUENTIAL, Level.EVENTUAL),
@@ -25,22 +25,22 @@ GRADED_MODELS: Final = ("register", "cas-register")
 
 
 @dataclass(frozen=True)
-class Parted:
+class ReadSplit:
     strong: History
     """Everything except the weak reads. The model checks this part."""
     weaker: History | None
     """The weak reads and the writes to their keys, or None if there are no weak reads."""
 
 
-def parted(history: History, model: str) -> Parted:
+def split_by_read_mode(history: History, model: str) -> ReadSplit:
     """Raises HistoryError for an unknown mode, and for weaker reads of an object without grades."""
     for mode in history.read_modes:
-        if mode not in PROMISED:
+        if mode not in GUARANTEES:
             line = _first_line(history, {mode})
-            raise HistoryError(line, f"unknown read mode {mode!r}: choose from {', '.join(filter(None, PROMISED))}")
-    weaker = {mode for mode in history.read_modes if Level.LINEARIZABLE not in PROMISED[mode]}
+            raise HistoryError(line, f"unknown read mode {mode!r}: choose from {', '.join(filter(None, GUARANTEES))}")
+    weaker = {mode for mode in history.read_modes if Level.LINEARIZABLE not in GUARANTEES[mode]}
     if not weaker:
-        return Parted(history, None)
+        return ReadSplit(history, None)
     if model not in GRADED_MODELS:
         raise HistoryError(
             _first_line(history, weaker),
@@ -49,7 +49,7 @@ def parted(history: History, model: str) -> Parted:
     return _split(history, weaker)
 
 
-def _split(history: History, weaker: Collection[str]) -> Parted:
+def _split(history: History, weaker: Collection[str]) -> ReadSplit:
     """Splits by operation, because some recorders put the mode only on the invocation."""
     reads = [operation for operation in history.operations if operation.invoke.read in weaker]
     keys = {read.key for read in reads}
@@ -58,15 +58,15 @@ def _split(history: History, weaker: Collection[str]) -> Parted:
     def in_weak_part(event: Event) -> bool:
         return event.index in weak or (event.f not in READS and (event.key in keys or event.process == NEMESIS))
 
-    return Parted(
+    return ReadSplit(
         replace(history, events=[event for event in history.events if event.index not in weak]),
         replace(history, events=[event for event in history.events if in_weak_part(event)]),
     )
 
 
-def weaker_reads(initial: Any) -> ReadConsistency:
+def weak_read_checker(initial: Any) -> ReadConsistency:
     """Creates the checker for weak reads of registers with this initial value."""
-    return ReadConsistency(PROMISED, initial)
+    return ReadConsistency(GUARANTEES, initial)
 
 
 def _first_line(history: History, modes: Collection[str | None]) -> int:

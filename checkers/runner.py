@@ -10,27 +10,27 @@ from raftstorm.checkers.tracebacks import describe_exception
 from raftstorm.checkers.verdict import Result, Verdict
 
 
-def judge_one(
+def run_checker(
     checker: Checker,
     recording: Recording,
     budget: Budget,
     clock: Callable[[], float],
     *,
-    let_through: tuple[type[Exception], ...] = (),
+    reraise: tuple[type[Exception], ...] = (),
 ) -> Result:
-    """Runs one checker. If it raises anything other than `let_through`, the verdict is unknown, with the reason.
+    """Runs one checker. If it raises anything other than `reraise`, the verdict is unknown, with the reason.
 
     `clock` returns seconds and is used for `Result.seconds`.
     """
     began = clock()
     try:
         result = checker.check(recording, budget)
-    except let_through:
+    except reraise:
         raise
     except OutOfTime:
-        result = _unknown(checker, "it ran out of time before it could decide")
+        result = _unknown(checker, "the checker ran out of time")
     except MemoryError:
-        result = _unknown(checker, "it ran out of memory before it could decide")
+        result = _unknown(checker, "the checker ran out of memory")
     except Exception as error:
         package = type(checker).__module__.partition(".")[0]
         result = _unknown(checker, f"the checker itself failed: {describe_exception(error, [package])}")
@@ -43,8 +43,8 @@ def _unknown(checker: Checker, reason: str) -> Result:
     return Result(checker=checker.name, verdict=Verdict.UNKNOWN, reason=reason)
 
 
-def judge(
+def run_checkers(
     checkers: Sequence[Checker], recording: Recording, budget: Callable[[], Budget], clock: Callable[[], float]
 ) -> list[Result]:
     """Runs the checkers in order. Each gets a fresh budget, so a slow one cannot starve the others."""
-    return [judge_one(checker, recording, budget(), clock) for checker in checkers]
+    return [run_checker(checker, recording, budget(), clock) for checker in checkers]

@@ -1,6 +1,6 @@
-"""Statistics: how many operations of each kind there were, and whether enough of them succeeded to mean anything.
+"""Counts operations and latencies, and checks that enough operations succeeded.
 
-A run in which no compare-and-set ever succeeded says nothing about compare-and-sets: it is unknown, not valid.
+A run in which no compare-and-set succeeded has not tested compare-and-set, so its verdict is unknown.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Statistics:
         )
 
 
-def unless_nothing_succeeded(result: Result, history: History) -> Result:
+def require_success(result: Result, history: History) -> Result:
     """Makes the result unknown if operations were attempted, none succeeded, and no anomaly was found."""
     if result.verdict is not Verdict.INVALID and history.operations and not counts(history)["ok"]:
         result.verdict = Verdict.UNKNOWN
@@ -66,10 +66,10 @@ def count(operations: Iterable[Operation]) -> dict[str, dict[str, int]]:
     return {f: {outcome.value: tally[f, outcome] for outcome in COMPLETIONS} for f in sorted({f for f, _ in tally})}
 
 
-def errors(operations: Iterable[Operation], most: int = 20) -> dict[str, int]:
+def errors(operations: Iterable[Operation], limit: int = 20) -> dict[str, int]:
     """Counts the most frequent error codes."""
     reasons = Counter(_reason(operation) for operation in operations if operation.outcome is not EventType.OK)
-    return dict(reasons.most_common(most))
+    return dict(reasons.most_common(limit))
 
 
 def _reason(operation: Operation) -> str:

@@ -24,7 +24,7 @@ class NotText(ValueError):
         self.why = why
 
 
-def text_of(data: bytes) -> str:
+def decode_text(data: bytes) -> str:
     """Decodes by the byte order mark, or as UTF-8. Raises NotText rather than guessing another encoding."""
     mark, encoding = next((each for each in _MARKS if data.startswith(each[0])), (b"", "utf-8"))
     try:

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.history import History, HistoryError, as_lines
+from raftstorm.checkers.history import History, HistoryError, as_lazy_events
 from raftstorm.checkers.verdict import Result, Verdict, merge
 
 ORDERS: Final = ("lines", "time")
@@ -80,7 +80,7 @@ def renumbering_remark(intervals: Sequence[Interval], endpoints: Sequence[Endpoi
 def note_backward_times(history: History, times: Sequence[int] | None = None) -> History:
     """Sets `History.conflicting_times` if client timestamps go backwards. `times` defaults to the events' own."""
     if times is None:
-        lazy = as_lines(history.events)
+        lazy = as_lazy_events(history.events)
         if lazy is not None and (lazy.columns.time[1:] >= lazy.columns.time[:-1]).all():
             return history
         times = [event.time for event in history.events]

@@ -12,7 +12,7 @@ def package_of(frame: FrameType) -> str:
 
 
 def describe_exception(error: BaseException, packages: Collection[str] = ()) -> str:
-    """Describe an exception by its innermost frame within `packages`, or else by its innermost frame."""
+    """Describes an exception by its innermost frame within `packages`, or else by its innermost frame."""
     text = f"{type(error).__name__}: {' '.join(str(error).split()) or 'no message'}"
     frames = list(walk_tb(error.__traceback__))
     if not frames or isinstance(error, SyntaxError):  # a SyntaxError's message already has the location

@@ -1,7 +1,6 @@
 """Verdicts, anomalies and checker results.
 
-There are three values, everywhere. A checker that raises or runs out of time is unknown, with the reason; a time-out is
-never a pass. Combined, invalid beats unknown beats valid.
+A checker that raises or times out is unknown, never valid.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class Result(msgspec.Struct, kw_only=True):
     reason: str | None = None
     """The reason for an unknown verdict."""
     algorithm: str | None = None
-    """Which algorithm decided, where there is a choice."""
+    """The algorithm that decided, if the checker has several."""
     operations: int = 0
     """The number of operations checked."""
     details: dict[str, Any] = {}
@@ -53,7 +52,7 @@ class Result(msgspec.Struct, kw_only=True):
 
 
 def merge(verdicts: Iterable[Verdict]) -> Verdict:
-    """The combined verdict: invalid beats unknown beats valid; an empty list is valid."""
+    """Combines verdicts: invalid outranks unknown, which outranks valid. No verdicts give valid."""
     seen = set(verdicts)
     for verdict in (Verdict.INVALID, Verdict.UNKNOWN):
         if verdict in seen:

@@ -61,5 +61,5 @@ def _invented(read: Operation) -> Anomaly:
         key=read.key,
         operations=[read.invoked],
         text=f"process {read.process} read {read.value!r} from {read.key} at {read.completion.time / 1e9:.3f} s, "
-        "a value that nobody had written by then",
+        "a value that had not been written",
     )

@@ -18,18 +18,18 @@ from raftstorm.harness.session import Transactions
 from raftstorm.harness.system import Answer, Refused
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import is_strong
-from raftstorm.workloads.objects import ENOUGH, Objects, half_read, mode_of, read_by_all
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, mode_of, read_by_all
 
 ACCOUNTS: Final = ("a", "b", "c", "d", "e", "f", "g", "h")
-BEGINS_WITH: Final = 100
-MOST_MOVED: Final = 60
+INITIAL_BALANCE: Final = 100
+MAX_AMOUNT: Final = 60
 
 
 def transfers(number: int, context: Context) -> Invocation:
     source = context.dice.below(len(ACCOUNTS))
     target = (source + 1 + context.dice.below(len(ACCOUNTS) - 1)) % len(ACCOUNTS)
     moved: dict[str, Any] = {"from": ACCOUNTS[source], "to": ACCOUNTS[target]}
-    return Invocation(f="transfer", value={**moved, "amount": 1 + context.dice.below(MOST_MOVED)})
+    return Invocation(f="transfer", value={**moved, "amount": 1 + context.dice.below(MAX_AMOUNT)})
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
@@ -43,12 +43,14 @@ async def call(session: Transactions, invocation: Invocation, min_index: int) ->
     assert invocation.read is not None
     keys = [f"{bank}/{account}" for account in ACCOUNTS]
     response = await session.read_together(keys, mode=invocation.read, min_index=min_index)
-    balances = {account: BEGINS_WITH + (moved or 0) for account, moved in zip(ACCOUNTS, response.value, strict=True)}
+    balances = {
+        account: INITIAL_BALANCE + (moved or 0) for account, moved in zip(ACCOUNTS, response.value, strict=True)
+    }
     return Answer(value=balances, log_index=response.log_index)
 
 
 async def transfer(session: Transactions, bank: str, from_: str, to_: str, amount_: int) -> Answer:
-    enough = ["at-least", bank + from_, amount_ - BEGINS_WITH]
+    enough = ["at-least", bank + from_, amount_ - INITIAL_BALANCE]
     try:
         response = await session.transact([enough, ["add", bank + from_, -amount_], ["add", bank + to_, amount_]])
     except Refused as refused:
@@ -56,8 +58,8 @@ async def transfer(session: Transactions, bank: str, from_: str, to_: str, amoun
     return Answer(log_index=response.log_index)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    return (Bank(initial=dict.fromkeys(ACCOUNTS, BEGINS_WITH), linearizable=is_strong(mode_of(options))),)
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    return (Bank(initial=dict.fromkeys(ACCOUNTS, INITIAL_BALANCE), linearizable=is_strong(mode_of(options))),)
 
 
 WORKLOAD: Final = Objects(
@@ -66,7 +68,7 @@ WORKLOAD: Final = Objects(
     needs=(Transactions,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"transfer": ENOUGH, "read": ENOUGH},
+    promises=create_checkers,
+    minimum={"transfer": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     last=read_by_all,
 )

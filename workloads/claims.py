@@ -17,8 +17,8 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Claims
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.guarantees import checkers_of
-from raftstorm.workloads.objects import ENOUGH, Objects, half_read, mode_of, read_by_all
+from raftstorm.workloads.guarantees import checkers_for_mode
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, mode_of, read_by_all
 
 OPERATIONS: Final = 8
 """The number of operations per name. It is small because only the first claims can race."""
@@ -42,12 +42,12 @@ async def call(session: Claims, invocation: Invocation, min_index: int) -> Answe
 
 
 def _one_of(owners: Sequence[Any]) -> Any:
-    """Return the owner or None. Several owners are returned as a list, which checkers flag as never written."""
+    """Returns the owner or None. Several owners are returned as a list, which checkers flag as never written."""
     return owners[0] if len(owners) == 1 else list(owners) or None
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    return checkers_of(mode_of(options), options.judge_reads)
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    return checkers_for_mode(mode_of(options), options.judge_reads)
 
 
 WORKLOAD: Final = Objects(
@@ -56,7 +56,7 @@ WORKLOAD: Final = Objects(
     needs=(Claims,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"cas": ENOUGH, "read": ENOUGH},
+    promises=create_checkers,
+    minimum={"cas": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     last=read_by_all,
 )

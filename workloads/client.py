@@ -25,11 +25,11 @@ BACK_OFF_S: Final = 0.1
 """How long to wait after a definite failure before reporting it."""
 
 Call = Callable[[Any, Invocation, int], Awaitable[Answer]]
-"""Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
+"""Performss an invocation on a session. The integer is the minimum log index for sequential reads."""
 
 
 async def registers(session: Registers, invocation: Invocation, min_index: int) -> Answer:
-    """Perform a read, write or compare-and-set."""
+    """Performs a read, write or compare-and-set."""
     key = invocation.key
     assert key is not None
     if invocation.f == "read":

@@ -19,7 +19,7 @@ from raftstorm.harness.session import Counters
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import StrongReads
-from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, read_by_all
 
 AMOUNTS: Final = (1, 2, 3, 5, -1, -2, -3)
 
@@ -40,7 +40,7 @@ async def call(session: Counters, invocation: Invocation, min_index: int) -> Ans
     return await session.counter_read(invocation.key, mode=invocation.read, min_index=min_index)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
     return (StrongReads(ObjectLinearizability("counter")), StrongReads(CounterBounds()))
 
 
@@ -50,7 +50,7 @@ WORKLOAD: Final = Objects(
     needs=(Counters,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"add": ENOUGH, "read": ENOUGH},
+    promises=create_checkers,
+    minimum={"add": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     last=read_by_all,
 )

@@ -20,7 +20,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import Registers, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
-from raftstorm.workloads.guarantees import SEQUENTIAL, checkers_of
+from raftstorm.workloads.guarantees import SEQUENTIAL, checkers_for_mode
 from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
 
 PREFIX: Final = "f"
@@ -56,7 +56,7 @@ class FollowerReadsWorkload:
         return is_key(PREFIX, operation.key)
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
-        return (*checkers_of(_mode(options), options.judge_reads), Statistics(MINIMUM))
+        return (*checkers_for_mode(_mode(options), options.judge_reads), Statistics(MINIMUM))
 
 
 def _mode(options: WorkloadOptions) -> str:

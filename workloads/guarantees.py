@@ -1,4 +1,4 @@
-"""Map each read mode to the checkers for its guarantee.
+"""Maps each read mode to the checkers for its guarantee.
 
 A stale read returns the state after some prefix of the log, so it never shows a write without its causal predecessors.
 It may miss the client's own writes or go back in time, after a restart or on another node. All nodes converge once
@@ -15,7 +15,7 @@ from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.consistency import ReadConsistency
 from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
-from raftstorm.checkers.read_modes import PROMISED
+from raftstorm.checkers.read_modes import GUARANTEES
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, SequentialByValue, StaleByIndex
 from raftstorm.checkers.verdict import Result
 from raftstorm.checkers.written_values import NoInventedValues
@@ -26,28 +26,28 @@ SEQUENTIAL: Final = "sequential"
 STALE: Final = "stale"
 
 
-def checkers_of(mode: str, judged: str | None = None) -> Sequence[Checker]:
-    """Return the checkers for a read mode, or for `judged` if given. Writes are always checked as linearizable."""
-    promised = PROMISED if judged is None else dict.fromkeys(PROMISED, PROMISED[judged])
-    mode = judged or mode
-    graded = ReadConsistency({**promised, None: PROMISED[mode]})
+def checkers_for_mode(mode: str, check_as: str | None = None) -> Sequence[Checker]:
+    """Returns the checkers for a read mode, or for `check_as` if given. Writes are always checked as linearizable."""
+    guarantees = GUARANTEES if check_as is None else dict.fromkeys(GUARANTEES, GUARANTEES[check_as])
+    mode = check_as or mode
+    read_consistency = ReadConsistency({**guarantees, None: GUARANTEES[mode]})
     if is_strong(mode):
-        return (Linearizability(), LinearizableByIndex(), graded)
+        return (Linearizability(), LinearizableByIndex(), read_consistency)
     writes = WithoutReads(Linearizability(name="linearizable-writes"))
     if mode == SEQUENTIAL:
-        return (writes, SequentialByIndex(), SequentialByValue(), graded)
+        return (writes, SequentialByIndex(), SequentialByValue(), read_consistency)
     assert mode == STALE, f"{mode!r} is not a read mode"
-    return (writes, NoInventedValues(), StaleByIndex(), graded)
+    return (writes, NoInventedValues(), StaleByIndex(), read_consistency)
 
 
 def is_strong(mode: str) -> bool:
-    """Return whether reads in this mode must be linearizable."""
+    """Returns whether reads in this mode must be linearizable."""
     return mode in (LINEARIZABLE, LEASE)
 
 
-def as_judged(checkers: Sequence[Checker], judged: str | None) -> Sequence[Checker]:
-    """Remove the `StrongReads` filters if all reads are to be checked as linearizable."""
-    if judged is None or not is_strong(judged):
+def apply_read_override(checkers: Sequence[Checker], check_as: str | None) -> Sequence[Checker]:
+    """Removes the `StrongReads` filters if all reads are to be checked as linearizable."""
+    if check_as is None or not is_strong(check_as):
         return checkers
     return tuple(checker.checker if isinstance(checker, StrongReads) else checker for checker in checkers)
 

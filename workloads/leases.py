@@ -16,15 +16,15 @@ from raftstorm.harness.generator import Source
 from raftstorm.harness.session import Leases
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.lock import Turns
-from raftstorm.workloads.objects import ENOUGH, Objects
+from raftstorm.workloads.lock import LockGenerator
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
 TTL_S: Final = 1.0
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    """Generate lock operations. Leases expire, so a key stays usable after an indeterminate outcome."""
-    return Turns(after_unknown=None, kept=0.4)
+    """Generates lock operations. Leases expire, so a key stays usable after an indeterminate outcome."""
+    return LockGenerator(after_unknown=None, kept=0.4)
 
 
 async def call(session: Leases, invocation: Invocation, min_index: int) -> Answer:
@@ -46,5 +46,5 @@ WORKLOAD: Final = Objects(
     call=call,
     operations=operations,
     promises=promises,
-    minimum={"acquire": ENOUGH, "release": 3},
+    minimum={"acquire": MIN_SUCCESSES, "release": 3},
 )

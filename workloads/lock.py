@@ -1,6 +1,6 @@
 """lock: acquired with a fencing token and released with that token; old tokens are tried too.
 
-If a holder dies with its token, its lock is held for good. So when the outcome of an acquire or a release is unknown,
+If a holder dies with its token, its lock is held forever. So when the outcome of an acquire or a release is unknown,
 the key is used for a few more operations, which show that its state no longer changes, and is then replaced by a new
 one.
 """
@@ -22,18 +22,19 @@ from raftstorm.harness.generator.base import NS, bits
 from raftstorm.harness.session import Locks
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.objects import ENOUGH, Objects
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
 AFTER_UNKNOWN: Final = 12
 """The number of further operations on a lock after an indeterminate outcome."""
-OLD: Final = 0.1
+STALE_RELEASE_PROBABILITY: Final = 0.1
 """The probability that a thread without the lock tries to release it with its previous token."""
 
 
-class Turns(msgspec.Struct, frozen=True):
-    """Generates acquires and releases, including releases with stale tokens, which must have no effect.
+class LockGenerator(msgspec.Struct, frozen=True):
+    """Generatess acquires and releases, including releases with stale tokens, which must have no effect.
 
-    `held` and `had` map holders to their current and last tokens. A holder is a thread, or a process if `mortal`.
+    `held` and `had` map holders to their current and last tokens. A holder is a thread, or a process if
+    `released_on_crash`.
     """
 
     held: Mapping[int, int] = {}
@@ -48,7 +49,7 @@ class Turns(msgspec.Struct, frozen=True):
     """The probability that a holder acquires again instead of releasing."""
     busy_s: float = 0.0
     """The longest time for which a holder uses the lock."""
-    mortal: bool = False
+    released_on_crash: bool = False
     """True if a lock dies with its process, so that the process's successor does not hold it."""
 
     def next(self, context: Context) -> Step:
@@ -63,14 +64,14 @@ class Turns(msgspec.Struct, frozen=True):
 
     def _turn(self, holder: int, dice: Dice) -> Invocation:
         token = self.held.get(holder)
-        if token is None and dice.random() < OLD:
+        if token is None and dice.random() < STALE_RELEASE_PROBABILITY:
             token = self.had.get(holder)
         if token is None or dice.random() < self.kept:
             return Invocation(f="acquire")
         return Invocation(f="release", value=token)
 
     def update(self, context: Context, event: Event) -> Generator:
-        holder = event.process if self.mortal else context.thread_of(event.process)
+        holder = event.process if self.released_on_crash else context.thread_of(event.process)
         assert isinstance(holder, int), "the nemesis takes no locks"
         others = {other: token for other, token in self.held.items() if other != holder}
         if event.type is EventType.INFO:
@@ -83,10 +84,10 @@ class Turns(msgspec.Struct, frozen=True):
         return self
 
     def _holder(self, thread: int, context: Context) -> int:
-        return int(context.processes[thread]) if self.mortal else thread
+        return int(context.processes[thread]) if self.released_on_crash else thread
 
     def _busy(self, context: Context) -> int:
-        """Return the mask of threads that are still in their critical section."""
+        """Returns the mask of threads that are still in their critical section."""
         if not self.busy:
             return 0
         busy = (
@@ -95,18 +96,18 @@ class Turns(msgspec.Struct, frozen=True):
         return sum(1 << thread for thread in busy)
 
     def _busy_now(self, holder: int, context: Context) -> Mapping[int, int]:
-        """Add a new holder to `busy` and drop the expired entries."""
+        """Adds a new holder to `busy` and drops the expired entries."""
         if not self.busy_s:
             return self.busy
         still = {other: until for other, until in self.busy.items() if until > context.time}
         return {**still, holder: context.time + round(self.busy_s * NS * context.dice.random())}
 
-    def _with(self, **changed: Any) -> Turns:
+    def _with(self, **changed: Any) -> LockGenerator:
         return msgspec.structs.replace(self, **changed)
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return Turns()
+    return LockGenerator()
 
 
 async def call(session: Locks, invocation: Invocation, min_index: int) -> Answer:
@@ -116,7 +117,7 @@ async def call(session: Locks, invocation: Invocation, min_index: int) -> Answer
     return await session.release(invocation.key, invocation.value)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
     return (ObjectLinearizability("fenced-mutex"), FencedLocks())
 
 
@@ -126,6 +127,6 @@ WORKLOAD: Final = Objects(
     needs=(Locks,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"acquire": ENOUGH, "release": 5},
+    promises=create_checkers,
+    minimum={"acquire": MIN_SUCCESSES, "release": 5},
 )

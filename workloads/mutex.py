@@ -17,8 +17,8 @@ from raftstorm.harness.generator import Source
 from raftstorm.harness.session import KeptLocks
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.lock import Turns
-from raftstorm.workloads.objects import ENOUGH, Objects
+from raftstorm.workloads.lock import LockGenerator
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
 TTL_S: Final = 2.0
 BUSY_S: Final = 6.0
@@ -26,7 +26,7 @@ BUSY_S: Final = 6.0
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return Turns(after_unknown=None, busy_s=BUSY_S, mortal=True)
+    return LockGenerator(after_unknown=None, busy_s=BUSY_S, released_on_crash=True)
 
 
 async def call(session: KeptLocks, invocation: Invocation, min_index: int) -> Answer:
@@ -36,8 +36,8 @@ async def call(session: KeptLocks, invocation: Invocation, min_index: int) -> An
     return await session.release(invocation.key, invocation.value)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    return (FencedLocks(mortal=True),)
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    return (FencedLocks(released_on_crash=True),)
 
 
 WORKLOAD: Final = Objects(
@@ -46,7 +46,7 @@ WORKLOAD: Final = Objects(
     needs=(KeptLocks,),
     call=call,
     operations=operations,
-    promises=promises,
+    promises=create_checkers,
     by_name=True,
-    minimum={"acquire": ENOUGH, "release": 5},
+    minimum={"acquire": MIN_SUCCESSES, "release": 5},
 )

@@ -21,12 +21,12 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import Call, client_factory
-from raftstorm.workloads.guarantees import LINEARIZABLE, as_judged, is_strong
+from raftstorm.workloads.guarantees import LINEARIZABLE, apply_read_override, is_strong
 from raftstorm.workloads.register_generator import PROCESSES_PER_KEY, is_key, key_name
 
 
-def nothing(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Generate no final operations."""
+def no_final_operations(options: WorkloadOptions, keys: Sequence[str]) -> Source:
+    """Generates no final operations."""
     return None
 
 
@@ -45,7 +45,7 @@ class Objects:
     """A run with fewer successful operations than this is inconclusive."""
     by_name: bool = False
     """True excludes the workload from `--workload all`, because even correct systems fail it."""
-    last: Callable[[WorkloadOptions, Sequence[str]], Source] = nothing
+    last: Callable[[WorkloadOptions, Sequence[str]], Source] = no_final_operations
     """Creates the final operations on the given keys, which run after healing."""
 
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
@@ -69,7 +69,7 @@ class Objects:
         return bool(keys) and is_key(self.prefix, keys[0])
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
-        return (*as_judged(self.promises(options), options.judge_reads), Statistics(self.minimum))
+        return (*apply_read_override(self.promises(options), options.judge_reads), Statistics(self.minimum))
 
 
 def mode_of(options: WorkloadOptions) -> str:
@@ -77,7 +77,7 @@ def mode_of(options: WorkloadOptions) -> str:
 
 
 def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Source:
-    """Let half of the processes update and the others only read.
+    """Lets half of the processes update and the others only read.
 
     An update to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
     data.
@@ -87,7 +87,7 @@ def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Sour
 
 
 def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Read every key once to detect late losses, then let every process read the most recent keys.
+    """Reads every key once to detect late losses, then lets every process read the most recent keys.
 
     These reads establish the final state, so they are linearizable even if the run uses a weaker mode.
     """
@@ -96,5 +96,5 @@ def read_by_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
     return [*reads, gen.each_process(reads[-2 * options.keys :])]
 
 
-ENOUGH: Final = 10
+MIN_SUCCESSES: Final = 10
 """The default for how many operations of a kind must succeed."""

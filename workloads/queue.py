@@ -17,7 +17,7 @@ from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Queues
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.objects import ENOUGH, Objects
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
 DRAINS: Final = 5
 """The maximum number of drain attempts per queue."""
@@ -33,7 +33,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
 
 
 def drain_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Drain each queue until an attempt succeeds. Nothing runs concurrently, so any element still missing is lost."""
+    """Drains each queue until an attempt succeeds. Nothing runs concurrently, so any element still missing is lost."""
     return [gen.until_ok(gen.phases(*[Invocation(f="drain", key=key)] * DRAINS)) for key in keys]
 
 
@@ -46,7 +46,7 @@ async def call(session: Queues, invocation: Invocation, min_index: int) -> Answe
     return await session.drain(invocation.key)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
     if options.at_least_once:
         return (TotalQueue(at_least_once=True),)
     return (ObjectLinearizability("fifo-queue"), TotalQueue())
@@ -58,7 +58,7 @@ WORKLOAD: Final = Objects(
     needs=(Queues,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"enqueue": ENOUGH, "dequeue": ENOUGH, "drain": 1},
+    promises=create_checkers,
+    minimum={"enqueue": MIN_SUCCESSES, "dequeue": MIN_SUCCESSES, "drain": 1},
     last=drain_all,
 )

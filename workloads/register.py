@@ -1,8 +1,8 @@
 """register: reads, writes and compare-and-sets over many keys, each process through its own node.
 
 Half of the operations are reads, about a third writes, the others compare-and-sets. Reads are linearizable unless the
-experiment asks for another mode. Processes stay with their nodes, even if these do not lead or are cut off: a client
-that followed every hint would never meet a deposed leader.
+experiment asks for another mode. Processes stay with their nodes, even followers and isolated ones, because a
+client that followed every redirect would never reach a deposed leader.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.system import Registers, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
-from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_of
+from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_for_mode
 from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
 
 PREFIX: Final = "r"
@@ -56,7 +56,7 @@ class RegisterWorkload:
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
         minimum = {f: count for f, count in MINIMUM.items() if f not in options.omitted_operations}
-        return (*checkers_of(_mode(options), options.judge_reads), Statistics(minimum))
+        return (*checkers_for_mode(_mode(options), options.judge_reads), Statistics(minimum))
 
 
 def _mode(options: WorkloadOptions) -> str:

@@ -1,4 +1,4 @@
-"""Generate operations for the register and follower-reads workloads.
+"""Generates operations for the register and follower-reads workloads.
 
 Values never repeat within a key, so each read identifies its write and checking takes O(n log n). The generator tracks
 recent values, so that most compare-and-sets can succeed.
@@ -21,10 +21,10 @@ from raftstorm.harness.generator.lift import fill
 
 PROCESSES_PER_KEY: Final = 20
 """This exceeds the largest cluster size, so that every node serves every key."""
-REMEMBERED: Final = 4
-GUESSED: Final = 0.1
+RECENT_VALUES: Final = 4
+ARBITRARY_CAS_SHARE: Final = 0.1
 """The fraction of compare-and-sets that expect an arbitrary earlier value."""
-OLDER: Final = 0.15
+RECENT_CAS_SHARE: Final = 0.15
 """The fraction of compare-and-sets that expect a random recent value."""
 
 
@@ -35,8 +35,8 @@ class Shares(msgspec.Struct, frozen=True):
     cas: float = 0.0
 
 
-class Register(msgspec.Struct, frozen=True):
-    """Generates the operations on one key. `recent` holds its latest possible values, newest last."""
+class RegisterGenerator(msgspec.Struct, frozen=True):
+    """Generatess the operations on one key. `recent` holds its latest possible values, newest last."""
 
     key: str
     mode: str
@@ -58,26 +58,26 @@ class Register(msgspec.Struct, frozen=True):
         value = _observed_value(event)
         if value is None or self.recent[-1:] == (value,):
             return self
-        recent = (*(known for known in self.recent if known != value), value)[-REMEMBERED:]
-        return Register(self.key, self.mode, self.shares, self.next_value, recent)
+        recent = (*(known for known in self.recent if known != value), value)[-RECENT_VALUES:]
+        return RegisterGenerator(self.key, self.mode, self.shares, self.next_value, recent)
 
     def _put(self, context: Context, f: str, value: Any) -> Step:
-        after = Register(self.key, self.mode, self.shares, self.next_value + 1, self.recent)
+        after = RegisterGenerator(self.key, self.mode, self.shares, self.next_value + 1, self.recent)
         return fill(Invocation(f=f, key=self.key, value=value), context), after
 
     def _expected(self, context: Context) -> int:
         """Usually the newest value, sometimes an older one, or any value ever used."""
         roll = context.dice.random()
-        if roll < GUESSED:
+        if roll < ARBITRARY_CAS_SHARE:
             return 1 + context.dice.below(self.next_value)
-        if roll < GUESSED + OLDER:
+        if roll < ARBITRARY_CAS_SHARE + RECENT_CAS_SHARE:
             return self.recent[context.dice.below(len(self.recent))]
         return self.recent[-1]
 
 
 @lru_cache(maxsize=64)
 def _writers(threads: int) -> int:
-    """Select the first half of a thread mask as writers.
+    """Selects the first half of a thread mask as writers.
 
     A write to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
     data.
@@ -87,7 +87,7 @@ def _writers(threads: int) -> int:
 
 
 def _observed_value(event: Event) -> int | None:
-    """Return the value that an event shows the key to have had, or possibly to have."""
+    """Returns the value that an event shows the key to have had, or possibly to have."""
     if event.type in (EventType.INVOKE, EventType.FAIL):
         return None
     value = event.value if event.actual is msgspec.UNSET else event.actual
@@ -97,11 +97,11 @@ def _observed_value(event: Event) -> int | None:
 
 
 def registers(prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key: int, processes: int) -> Generator:
-    """Generate operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
+    """Generates operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
     per_key = max(PROCESSES_PER_KEY, -(-processes // keys))
     return gen.independent(
         partial(key_name, prefix),
-        lambda key: Register(key, mode, shares),
+        lambda key: RegisterGenerator(key, mode, shares),
         processes_per_key=per_key,
         ops_per_key=ops_per_key,
         keys_at_once=keys,
@@ -113,7 +113,7 @@ def key_name(prefix: str, number: int) -> str:
 
 
 def is_key(prefix: str, key: str | None) -> bool:
-    """Return whether the key consists of this prefix and a number."""
+    """Returns whether the key consists of this prefix and a number."""
     return key is not None and re.fullmatch(f"{re.escape(prefix)}[0-9]+", key) is not None
 
 

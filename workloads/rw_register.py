@@ -12,17 +12,17 @@ from typing import Final
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.transactions import RwRegister
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.transactions import ENOUGH, TransactionsOver
+from raftstorm.workloads.transactions import MIN_TRANSACTIONS, TransactionWorkload
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    return (RwRegister(promised="strict-serializable"),)
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    return (RwRegister(expected="strict-serializable"),)
 
 
-WORKLOAD: Final = TransactionsOver(
+WORKLOAD: Final = TransactionWorkload(
     name="rw-register",
     prefix="rw",
     write="w",
-    promises=promises,
-    minimum={"txn": ENOUGH},
+    promises=create_checkers,
+    minimum={"txn": MIN_TRANSACTIONS},
 )

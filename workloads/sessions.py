@@ -25,14 +25,14 @@ from raftstorm.harness.system import Answer, Indefinite, Refused, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
 from raftstorm.workloads.guarantees import StrongReads
-from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, read_by_all
 
-AGAIN: Final = 0.6
+RETRY_SHARE: Final = 0.6
 """The fraction of sends that are retries. Half of those repeat an indeterminate request, if there is one."""
-REMEMBERED: Final = 12
+RECENT_REQUESTS: Final = 12
 """The number of recent requests per key that may be retried."""
-MOST_UNSURE: Final = 6
-IN_A_ROW: Final = 3
+MAX_INDETERMINATE: Final = 6
+OWN_SESSION_INTERVAL: Final = 3
 """One in this many requests uses the process's own session, whose next command makes it stale. The others get separate
 sessions and can be retried at any time.
 """
@@ -40,38 +40,40 @@ STALE: Final = "stale-sequence"
 """The error for a retry whose session has moved on. That attempt certainly changed nothing."""
 
 
-class Sends(msgspec.Struct, frozen=True):
-    """Generates new and repeated requests for one key."""
+class RetryGenerator(msgspec.Struct, frozen=True):
+    """Generatess new and repeated requests for one key."""
 
     number: int = 0
-    unsure: tuple[int, ...] = ()
+    indeterminate: tuple[int, ...] = ()
     """The requests with an indeterminate outcome, newest last."""
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
-        if self.number and context.dice.random() < AGAIN:
+        if self.number and context.dice.random() < RETRY_SHARE:
             return fill(Invocation(f="add", value=self._choose_retry(context.dice)), context), self
-        return fill(Invocation(f="add", value=self.number), context), Sends(self.number + 1, self.unsure)
+        return fill(Invocation(f="add", value=self.number), context), RetryGenerator(
+            self.number + 1, self.indeterminate
+        )
 
     def _choose_retry(self, dice: Dice) -> int:
-        if self.unsure and dice.random() < 0.5:
-            return self.unsure[dice.below(len(self.unsure))]
-        return self.number - 1 - dice.below(min(self.number, REMEMBERED))
+        if self.indeterminate and dice.random() < 0.5:
+            return self.indeterminate[dice.below(len(self.indeterminate))]
+        return self.number - 1 - dice.below(min(self.number, RECENT_REQUESTS))
 
     def update(self, context: Context, event: Event) -> Generator:
         if event.f != "add" or event.type not in (EventType.OK, EventType.INFO):
             return self
-        others = tuple(request for request in self.unsure if request != event.value)
+        others = tuple(request for request in self.indeterminate if request != event.value)
         now = (*others, event.value) if event.type is EventType.INFO else others
-        return Sends(self.number, now[-MOST_UNSURE:])
+        return RetryGenerator(self.number, now[-MAX_INDETERMINATE:])
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return half_read(Sends(), options, processes)
+    return half_read(RetryGenerator(), options, processes)
 
 
-class Calls:
+class RetryingCaller:
     """Sends requests and remembers their ids, so that any process in the run can retry them."""
 
     def __init__(self) -> None:
@@ -86,7 +88,7 @@ class Calls:
     async def _send(self, session: Any, request: tuple[str | None, int]) -> Answer:
         key, element = request
         if request not in self._numbers:
-            own = None if element % IN_A_ROW == 0 else f"{session.session}-{key}-{element}"
+            own = None if element % OWN_SESSION_INTERVAL == 0 else f"{session.session}-{key}-{element}"
             self._numbers.setdefault(request, await session.next_number(own))
         number = self._numbers[request]
         try:
@@ -97,24 +99,24 @@ class Calls:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Sessions(Objects):
+class SessionsWorkload(Objects):
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
-        return client_factory(system, nodes, Calls().call, timeout_s=options.call_timeout_s)
+        return client_factory(system, nodes, RetryingCaller().call, timeout_s=options.call_timeout_s)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    """Check the list as a set, in which a repeated add has no effect."""
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    """Checks the list as a set, in which a repeated add has no effect."""
     linearizable, full = ObjectLinearizability("set"), SetFull()
     return (StrongReads(linearizable), StrongReads(full), StrongReads(ExactlyOnce(request="add")))
 
 
-WORKLOAD: Final = Sessions(
+WORKLOAD: Final = SessionsWorkload(
     name="sessions",
     prefix="session",
     needs=(Transactions, Retries),
-    call=Calls().call,
+    call=RetryingCaller().call,
     operations=operations,
-    promises=promises,
-    minimum={"add": ENOUGH, "read": ENOUGH},
+    promises=create_checkers,
+    minimum={"add": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     last=read_by_all,
 )

@@ -18,14 +18,14 @@ from raftstorm.harness.session import Sets
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import StrongReads
-from raftstorm.workloads.objects import ENOUGH, Objects, half_read, read_by_all
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, read_by_all
 
-REMOVED: Final = 0.15
+REMOVE_SHARE: Final = 0.15
 """Share of the updates that remove an element."""
 
 
 def updates(number: int, context: Context) -> Invocation:
-    if context.dice.random() < REMOVED:
+    if context.dice.random() < REMOVE_SHARE:
         return Invocation(f="remove", value=context.dice.below(number + 1))
     return additions(number, context)
 
@@ -49,7 +49,7 @@ async def call(session: Sets, invocation: Invocation, min_index: int) -> Answer:
     return await session.set_read(invocation.key, mode=invocation.read, min_index=min_index)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
     return (StrongReads(ObjectLinearizability("set")), StrongReads(SetFull()))
 
 
@@ -59,7 +59,7 @@ WORKLOAD: Final = Objects(
     needs=(Sets,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"add": ENOUGH, "read": ENOUGH},
+    promises=create_checkers,
+    minimum={"add": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     last=read_by_all,
 )

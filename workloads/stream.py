@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.invariants import ExactlyOnce, OneOrder
+from raftstorm.checkers.invariants import ExactlyOnce, LogOrder
 from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
@@ -18,26 +18,26 @@ from raftstorm.harness.session import Streams
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import STALE
-from raftstorm.workloads.objects import ENOUGH, Objects, read_by_all
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, read_by_all
 
-AGAIN: Final = 0.2
+RESEND_SHARE: Final = 0.2
 """The fraction of sends that repeat a recent message with a deduplication id."""
-REMEMBERED: Final = 10
-READERS: Final = 4
+RECENT_MESSAGES: Final = 10
+PROCESSES_PER_READER: Final = 4
 """Only one in this many processes reads, because a read fetches the whole stream."""
 
 
 def sends(number: int, context: Context) -> Invocation:
-    """Generate a send. Even values have a deduplication id and may be resent while still in flight."""
-    if number > 1 and context.dice.random() < AGAIN:
-        return Invocation(f="send", value=2 * (max(number // 2 - context.dice.below(REMEMBERED), 0)))
+    """Generates a send. Even values have a deduplication id and may be resent while still in flight."""
+    if number > 1 and context.dice.random() < RESEND_SHARE:
+        return Invocation(f="send", value=2 * (max(number // 2 - context.dice.below(RECENT_MESSAGES), 0)))
     return Invocation(f="send", value=number)
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
     reads = gen.repeat(Invocation(f="read", read=options.read_mode or STALE))
     return (
-        gen.reserve((max(processes // READERS, 1), reads), gen.numbered(sends))
+        gen.reserve((max(processes // PROCESSES_PER_READER, 1), reads), gen.numbered(sends))
         if processes > 1
         else gen.mix([gen.numbered(sends), reads])
     )
@@ -52,8 +52,8 @@ async def call(session: Streams, invocation: Invocation, min_index: int) -> Answ
     return await session.published(invocation.key, mode=invocation.read, min_index=min_index)
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    return (ExactlyOnce(), OneOrder())
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    return (ExactlyOnce(), LogOrder())
 
 
 WORKLOAD: Final = Objects(
@@ -62,7 +62,7 @@ WORKLOAD: Final = Objects(
     needs=(Streams,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"send": ENOUGH, "read": ENOUGH},
+    promises=create_checkers,
+    minimum={"send": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     last=read_by_all,
 )

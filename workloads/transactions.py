@@ -1,4 +1,4 @@
-"""Generate transactions for the append and rw-register workloads.
+"""Generates transactions for the append and rw-register workloads.
 
 A transaction has one to four reads and writes. Values are unique per key, so each read identifies its writer. Keys are
 retired after a while, since a read returns the whole list.
@@ -27,18 +27,18 @@ from raftstorm.workloads.client import Call
 from raftstorm.workloads.objects import Objects
 from raftstorm.workloads.register_generator import key_name
 
-MOST_STEPS: Final = 4
+MAX_STEPS: Final = 4
 WRITES_PER_KEY: Final = 48
 """A key is retired after this many writes."""
-KEYS_TOGETHER: Final = 10
+KEYS_PER_FINAL_READ: Final = 10
 """The number of keys per final read transaction."""
 
 
-REFUSED: Final = 0.1
+ABORT_SHARE: Final = 0.1
 """The fraction of transactions that are made to abort."""
 
 
-ENOUGH: Final = 40
+MIN_TRANSACTIONS: Final = 40
 """The minimum number of successful transactions, which the final reads alone do not reach."""
 
 
@@ -50,8 +50,8 @@ class Key(msgspec.Struct, frozen=True):
     written: int = 0
 
 
-class Steps(msgspec.Struct, frozen=True):
-    """Generates transactions over a few keys. `fresh` is the number of the next unused key."""
+class TransactionGenerator(msgspec.Struct, frozen=True):
+    """Generatess transactions over a few keys. `fresh` is the number of the next unused key."""
 
     prefix: str
     write: str
@@ -63,18 +63,18 @@ class Steps(msgspec.Struct, frozen=True):
         if not context.free:
             return PENDING
         after, steps = self, list[list[Any]]()
-        for _ in range(1 + context.dice.below(MOST_STEPS)):
+        for _ in range(1 + context.dice.below(MAX_STEPS)):
             step, after = after._step(context.dice)
             steps.append(step)
-        if context.dice.random() < REFUSED:
+        if context.dice.random() < ABORT_SHARE:
             steps.insert(1 + context.dice.below(len(steps)), self._never())
         return fill(Invocation(f="txn", value=steps), context), after
 
     def _never(self) -> list[Any]:
-        """Return a condition that is always false."""
+        """Returns a condition that is always false."""
         return ["at-least", f"{self.prefix}-never", 1]
 
-    def _step(self, dice: Dice) -> tuple[list[Any], Steps]:
+    def _step(self, dice: Dice) -> tuple[list[Any], TransactionGenerator]:
         slot = dice.below(len(self.keys))
         key = self.keys[slot]
         name = key_name(self.prefix, key.number)
@@ -83,7 +83,7 @@ class Steps(msgspec.Struct, frozen=True):
         return [self.write, name, key.sent + 1], self._with(slot, Key(key.number, key.sent + 1, key.written))
 
     def update(self, context: Context, event: Event) -> Generator:
-        """Count writes that may have happened. Counting failed ones would retire keys unread during an outage."""
+        """Counts writes that may have happened. Counting failed ones would retire keys unread during an outage."""
         if event.f != "txn" or event.type not in (EventType.OK, EventType.INFO):
             return self
         counts = Counter(name for kind, name, _ in event.value if kind == self.write)
@@ -93,22 +93,22 @@ class Steps(msgspec.Struct, frozen=True):
                 after = after._with(slot, Key(key.number, key.sent, key.written + written))
         return after
 
-    def _with(self, slot: int, key: Key) -> Steps:
-        """Update the key in a slot, or replace it if it is used up."""
+    def _with(self, slot: int, key: Key) -> TransactionGenerator:
+        """Updates the key in a slot, or replaces it if it is used up."""
         used_up = key.written >= WRITES_PER_KEY
         now = Key(self.fresh) if used_up else key
         keys = (*self.keys[:slot], now, *self.keys[slot + 1 :])
-        return Steps(self.prefix, self.write, keys, self.fresh + used_up)
+        return TransactionGenerator(self.prefix, self.write, keys, self.fresh + used_up)
 
 
 def no_operations(options: WorkloadOptions, processes: int) -> Source:
-    """Generate no per-key operations, since transactions span keys."""
+    """Generates no per-key operations, since transactions span keys."""
     return None
 
 
 def read_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
-    """Read all keys in small transactions, then let every process read the newest ones."""
-    batches = [keys[start : start + KEYS_TOGETHER] for start in range(0, len(keys), KEYS_TOGETHER)]
+    """Reads all keys in small transactions, then lets every process read the newest ones."""
+    batches = [keys[start : start + KEYS_PER_FINAL_READ] for start in range(0, len(keys), KEYS_PER_FINAL_READ)]
     everything = [reads(batch) for batch in batches]
     return [*everything, gen.each_process(everything[-1:])]
 
@@ -122,7 +122,7 @@ async def call(session: Transactions, invocation: Invocation, min_index: int) ->
 
 
 @dataclass(frozen=True, kw_only=True)
-class TransactionsOver(Objects):
+class TransactionWorkload(Objects):
     """A workload of multi-key transactions. `write` is the name of the write step."""
 
     write: str
@@ -133,4 +133,4 @@ class TransactionsOver(Objects):
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
         keys = tuple(map(Key, range(options.keys)))
-        return Steps(self.prefix, self.write, keys, options.keys)
+        return TransactionGenerator(self.prefix, self.write, keys, options.keys)

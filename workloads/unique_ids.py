@@ -13,7 +13,7 @@ from raftstorm.harness.generator import Source
 from raftstorm.harness.session import Ids
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.objects import ENOUGH, Objects
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
@@ -24,7 +24,7 @@ async def call(session: Ids, invocation: Invocation, min_index: int) -> Answer:
     return await session.generate()
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
     return (UniqueIds(),)
 
 
@@ -34,6 +34,6 @@ WORKLOAD: Final = Objects(
     needs=(Ids,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"generate": ENOUGH},
+    promises=create_checkers,
+    minimum={"generate": MIN_SUCCESSES},
 )

@@ -1,8 +1,8 @@
-"""watch: some processes write, and others watch what is written; all watchers must see the same.
+"""watch: some processes write while others watch, and all watchers must receive the same events.
 
-Every key here is a group of keys. Half of the processes write to it, each value once. The others watch the whole group,
-each through its own node, continuing from the last index that they got. So some streams stay open, and some begin in
-the past because the previous one broke. At the end every watcher catches up from the beginning.
+Each workload key names a group of keys. Half of the processes write unique values to it. The others watch the group
+through their own node, resuming from the last index they received. At the end, every watcher replays the group from the
+beginning.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from raftstorm.harness.generator import PENDING, Context, Generator, Source, Ste
 from raftstorm.harness.session import Watches
 from raftstorm.harness.system import Answer
 from raftstorm.harness.workload import WorkloadOptions
-from raftstorm.workloads.objects import ENOUGH, Objects
+from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
-MEMBERS: Final = 4
+KEYS_PER_GROUP: Final = 4
 """The number of keys in a group."""
 WATCH_S: Final = 0.5
 """How long a watcher waits for an event."""
 
 
-class Watching(msgspec.Struct, frozen=True):
-    """Generates watch calls. `last` maps each thread to the last index it received."""
+class WatchGenerator(msgspec.Struct, frozen=True):
+    """Generatess watch calls. `last` maps each thread to the last index it received."""
 
     last: Mapping[int, int] = {}
 
@@ -44,7 +44,7 @@ class Watching(msgspec.Struct, frozen=True):
     def update(self, context: Context, event: Event) -> Generator:
         if event.f != "watch" or event.type is not EventType.OK or not event.value:
             return self
-        return Watching({**self.last, context.thread_of(event.process): event.value[-1][0]})
+        return WatchGenerator({**self.last, context.thread_of(event.process): event.value[-1][0]})
 
 
 def writes(number: int, context: Context) -> Invocation:
@@ -52,14 +52,16 @@ def writes(number: int, context: Context) -> Invocation:
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    writing, watching = gen.numbered(writes), Watching()
+    writing, watching = gen.numbered(writes), WatchGenerator()
     return gen.reserve((processes // 2, writing), watching) if processes > 1 else gen.mix([writing, watching])
 
 
 async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
     assert invocation.key is not None
     if invocation.f == "write":
-        response: Answer = await session.write(f"{invocation.key}/{invocation.value % MEMBERS}", invocation.value)
+        response: Answer = await session.write(
+            f"{invocation.key}/{invocation.value % KEYS_PER_GROUP}", invocation.value
+        )
         return response
     if invocation.f == "watch":
         events = await session.watch(f"{invocation.key}/", after=invocation.value, seconds=WATCH_S)
@@ -72,7 +74,7 @@ def catch_up(options: WorkloadOptions, keys: Sequence[str]) -> Source:
     return gen.each_process([Invocation(f="catch-up", key=key) for key in keys])
 
 
-def promises(options: WorkloadOptions) -> Sequence[Checker]:
+def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
     return (WatchedEvents(),)
 
 
@@ -82,7 +84,7 @@ WORKLOAD: Final = Objects(
     needs=(Watches,),
     call=call,
     operations=operations,
-    promises=promises,
-    minimum={"write": ENOUGH, "watch": ENOUGH},
+    promises=create_checkers,
+    minimum={"write": MIN_SUCCESSES, "watch": MIN_SUCCESSES},
     last=catch_up,
 )

@@ -10,7 +10,7 @@
 8. grade.py: all levels for one mode; checker.py: the entry point
 """
 
-from raftstorm.checkers.consistency.checker import Promises, ReadConsistency
+from raftstorm.checkers.consistency.checker import Guarantees, ReadConsistency
 from raftstorm.checkers.consistency.levels import Level
 
-__all__ = ["Level", "Promises", "ReadConsistency"]
+__all__ = ["Guarantees", "Level", "ReadConsistency"]

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from raftstorm.checkers.consistency.operation_text import did, moment
+from raftstorm.checkers.consistency.operation_text import past_perfect, past_tense
 from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import READS, History
@@ -26,7 +26,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 @dataclass(frozen=True)
-class Converged:
+class Convergence:
     """The number of final reads examined, and their anomalies. Zero reads prove nothing."""
 
     final_reads: int
@@ -34,27 +34,27 @@ class Converged:
 
 
 @dataclass(frozen=True)
-class Quiet:
+class QuietPeriod:
     """After the event `after` there are no writes and no faults."""
 
     after: int
     settled: bool
 
 
-def quiet_of(history: History) -> Quiet:
+def find_quiet_period(history: History) -> QuietPeriod:
     last = max((event.index for event in history.nemesis), default=-1)
     healed = max((event.index for event in history.nemesis if _healed(event)), default=None)
     for operation in history.operations:
         if operation.f not in READS and operation.outcome is not EventType.FAIL:
             last = max(last, operation.invoked, -1 if operation.completion is None else operation.completion.index)
-    return Quiet(last, last == healed)
+    return QuietPeriod(last, last == healed)
 
 
 def _healed(event: Event) -> bool:
     return event.f == "heal" and event.type is EventType.OK
 
 
-def converged(steps: Sequence[Step], quiet: int, initial: bytes) -> Converged:
+def check_convergence(steps: Sequence[Step], quiet: int, initial: bytes) -> Convergence:
     """Checks the final reads. `steps` holds the writes and the reads of one mode."""
     final: dict[tuple[str | None, int], Step] = {}
     for step in steps:
@@ -68,7 +68,7 @@ def converged(steps: Sequence[Step], quiet: int, initial: bytes) -> Converged:
         if step.writes is not None and step.key in writes:
             writes[step.key].append(step)
     anomalies = [found for key, reads in by_key.items() for found in _disagreement(reads, writes[key], initial)]
-    return Converged(len(final), anomalies)
+    return Convergence(len(final), anomalies)
 
 
 def _disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
@@ -91,8 +91,8 @@ def _disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes)
             kind="no-agreement",
             key=one.key,
             operations=sorted([one.operation.invoked, other.operation.invoked]),
-            text=f"{did(one.operation)}, and {did(other.operation)}, each for the last time, when all writes had ended "
-            "and all faults were lifted",
+            text=f"{past_tense(one.operation)}, and {past_tense(other.operation)}, each as its final read "
+            "after all writes and faults",
         )
 
 
@@ -105,11 +105,11 @@ def _replaced(read: Step, certain: Sequence[Step], latest: Step | None, initial:
     source = max(written, key=lambda step: step.operation.returned, default=None)
     if source is None and read.reads != initial:
         return None
-    from_where = "the initial value" if source is None else f"which {moment(source.operation)}"
+    from_where = "the initial value" if source is None else f"which {past_perfect(source.operation)}"
     return Anomaly(
         kind="not-converged",
         key=read.key,
         operations=sorted(each.operation.invoked for each in (read, latest, source) if each is not None),
-        text=f"{did(read.operation)}, {from_where}, for the last time, when all writes had ended and all faults were "
-        f"lifted, though after that {did(latest.operation)}",
+        text=f"{past_tense(read.operation)}, {from_where}, as its final read after all writes and faults, "
+        f"although later {past_tense(latest.operation)}",
     )

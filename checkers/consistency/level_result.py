@@ -9,7 +9,7 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 @dataclass(frozen=True)
-class Finding:
+class LevelResult:
     """A level's result. `holds` is None if undecided; `how` gives the method, or the reason for no decision."""
 
     holds: bool | None

@@ -20,7 +20,7 @@ have seen, its *past*. No write to the same key in that past may follow the sour
 
 The four session guarantees are from Terry et al., "Session Guarantees for Weakly Consistent Replicated Data", PDIS
 1994. The last two describe one server, whose set of writes only grows. So they apply to the reads that one session gets
-      from one node between restarts; reads without a node count as one node. Monotonic writes matter only across keys.
+from one node between restarts; reads without a node count as one node. Monotonic writes matter only across keys.
 
 A level implies those with smaller pasts. Only linearizable implies eventual, since a sequential session may lag
 forever. The four session guarantees together do not imply causal here, because a session may read from several nodes.

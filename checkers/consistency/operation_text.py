@@ -8,16 +8,16 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.linearizability.operation_text import value
 
-MOST_TOLD: Final = 8
+MAX_DESCRIBED: Final = 8
 """The maximum number of operations or requirements in one sentence."""
 
 
-def did(operation: Operation, *, node: bool = False) -> str:
+def past_tense(operation: Operation, *, node: bool = False) -> str:
     """Describes an operation, such as "process 7 read 41 from x at 12.310 s". `node` adds the serving node."""
     return f"process {operation.process} {_effect(operation)}{_node(operation) if node else ''} {_when(operation)}"
 
 
-def moment(operation: Operation) -> str:
+def past_perfect(operation: Operation) -> str:
     """Returns text such as 'process 3 had written at 12.020 s'."""
     verb = "had written" if operation.outcome is EventType.OK else "had sent"
     return f"process {operation.process} {verb} {_when(operation)}"

@@ -20,7 +20,7 @@ INITIAL: Final = -1
 
 
 @dataclass
-class Record:
+class ReadsFrom:
     """The steps in invocation order, with their reads-from relation. Steps are identified by index."""
 
     steps: Sequence[Step]
@@ -41,19 +41,19 @@ class Record:
             self.position.append(len(own))
             own.append(number)
 
-    def part(self, numbers: Collection[int]) -> Record:
+    def part(self, numbers: Collection[int]) -> ReadsFrom:
         """Restricts the record to these steps. A read whose source is dropped no longer constrains anything."""
         kept = sorted(numbers)
         new = {number: position for position, number in enumerate(kept)} | {INITIAL: INITIAL}
         source = {new[n]: new[self.source[n]] for n in kept if n in self.source and self.source[n] in new}
-        return Record([self.steps[number] for number in kept], source, restarts=self.restarts)
+        return ReadsFrom([self.steps[number] for number in kept], source, restarts=self.restarts)
 
     def before(self, number: int) -> Sequence[int]:
         """Returns the earlier steps of the same session."""
         return self.sessions[self.steps[number].session][: self.position[number]]
 
 
-def record_of(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = ()) -> Record:
+def resolve_reads(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = ()) -> ReadsFrom:
     """Builds the record by resolving each read's source."""
     writers: dict[KeyedValue, list[int]] = {}
     for number, step in enumerate(steps):
@@ -76,7 +76,7 @@ def record_of(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = (
     unobserved = _may_not_have_happened(steps, source)
     source = {number: of for number, of in source.items() if number not in unobserved}
     invented = [number for number in invented if number not in unobserved]
-    return Record(steps, source, ambiguous, invented, restarts)
+    return ReadsFrom(steps, source, ambiguous, invented, restarts)
 
 
 def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> set[int]:

@@ -9,63 +9,67 @@ from collections.abc import Collection, Mapping, Sequence
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.levels import Level
-from raftstorm.checkers.consistency.reads_from import INITIAL, Record
-from raftstorm.checkers.consistency.total_order import OneOrder, only_writes
-from raftstorm.checkers.consistency.visibility import Circular, Pasts
-from raftstorm.checkers.consistency.write_order import Circle, KeyOrder, Wanted
+from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom
+from raftstorm.checkers.consistency.total_order import TotalOrder, only_writes
+from raftstorm.checkers.consistency.visibility import CausalCycle, Visibility
+from raftstorm.checkers.consistency.write_order import Constraint, Cycle, KeyOrder
 
-Wishes = Mapping[tuple[int, int], Wanted]
+Constraints = Mapping[tuple[int, int], Constraint]
 
 
-def wishes(record: Record, levels: Collection[Level], budget: Budget) -> Mapping[Level, Wishes] | None:
+def collect_constraints(
+    reads_from: ReadsFrom, levels: Collection[Level], budget: Budget
+) -> Mapping[Level, Constraints] | None:
     """Returns each level's constraints on the write order, or None if the causal order has a cycle.
 
     Such a cycle is impossible if the writes are linearizable and no read returns a future write.
     """
-    pasts = Pasts(record, levels, budget)
+    visibility = Visibility(reads_from, levels, budget)
     try:
-        pasts.run()
-    except Circular:
+        visibility.run()
+    except CausalCycle:
         return None
-    return pasts.wanted
+    return visibility.constraints
 
 
-def by_key(record: Record, wanted: Wishes, budget: Budget) -> Circle | None:
+def cycle_within_key(reads_from: ReadsFrom, constraints: Constraints, budget: Budget) -> Cycle | None:
     """Finds a cycle among the writes of one key. This is exact for the session guarantees."""
-    keys: dict[str | None, list[Wanted]] = {}
-    for each in wanted.values():
-        keys.setdefault(record.steps[each.read].key, []).append(each)
+    keys: dict[str | None, list[Constraint]] = {}
+    for each in constraints.values():
+        keys.setdefault(reads_from.steps[each.read].key, []).append(each)
     steps: dict[str | None, list[int]] = {key: [] for key in keys}
-    for number, step in enumerate(record.steps):
+    for number, step in enumerate(reads_from.steps):
         if step.key in steps:
             steps[step.key].append(number)
     for key, own in keys.items():
         budget.spend()
-        cycle = KeyOrder(record, steps[key]).circle(own)
+        cycle = KeyOrder(reads_from, steps[key]).find_cycle(own)
         if cycle is not None:
             return cycle
     return None
 
 
-def all_keys(record: Record, wanted: Wishes, budget: Budget) -> Circle | None:
-    """Finds a cycle across keys for causal consistency. Compare-and-set adjacency is checked only by `by_key`."""
-    impossible = next((each for each in wanted.values() if each.then == INITIAL), None)
+def cycle_across_keys(reads_from: ReadsFrom, constraints: Constraints, budget: Budget) -> Cycle | None:
+    """Finds a cycle across keys for causal consistency. It ignores compare-and-set adjacency."""
+    impossible = next((each for each in constraints.values() if each.then == INITIAL), None)
     if impossible is not None:
-        return Circle([impossible.first], [impossible])
-    order = OneOrder(record, wanted.values(), b"")
-    return None if order.run(budget) else order.circle()
+        return Cycle([impossible.first], [impossible])
+    order = TotalOrder(reads_from, constraints.values(), b"")
+    return None if order.run(budget) else order.find_cycle()
 
 
-def causal_witness(record: Record, wanted: Wishes, budget: Budget) -> Sequence[int] | None:
+def causal_witness(reads_from: ReadsFrom, constraints: Constraints, budget: Budget) -> Sequence[int] | None:
     """Returns an order of all steps that proves the causal level, if one is found."""
-    order = OneOrder(record, wanted.values(), b"", strict=only_writes)
+    order = TotalOrder(reads_from, constraints.values(), b"", strict=only_writes)
     return order.order if order.run(budget) else None
 
 
-def circle(record: Record, level: Level, budget: Budget) -> Circle | None:
+def find_cycle(reads_from: ReadsFrom, level: Level, budget: Budget) -> Cycle | None:
     """Returns a cycle that refutes the level, if there is one."""
-    found = wishes(record, (level,), budget)
+    found = collect_constraints(reads_from, (level,), budget)
     if found is None:
-        return Circle(range(len(record.steps)), ())
-    wanted = found[level]
-    return by_key(record, wanted, budget) or (all_keys(record, wanted, budget) if level is Level.CAUSAL else None)
+        return Cycle(range(len(reads_from.steps)), ())
+    constraints = found[level]
+    return cycle_within_key(reads_from, constraints, budget) or (
+        cycle_across_keys(reads_from, constraints, budget) if level is Level.CAUSAL else None
+    )

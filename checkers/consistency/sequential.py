@@ -15,37 +15,36 @@ from dataclasses import replace
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.consistency.level_result import Finding
-from raftstorm.checkers.consistency.operation_text import MOST_TOLD, did
+from raftstorm.checkers.consistency.level_result import LevelResult
+from raftstorm.checkers.consistency.operation_text import MAX_DESCRIBED, past_tense
 from raftstorm.checkers.consistency.reads_from import INITIAL as INITIAL_SOURCE
-from raftstorm.checkers.consistency.reads_from import Record, is_write
+from raftstorm.checkers.consistency.reads_from import ReadsFrom, is_write
 from raftstorm.checkers.consistency.shrink import shrink
-from raftstorm.checkers.consistency.total_order import OneOrder, every_reader
-from raftstorm.checkers.consistency.write_order import Wanted
-from raftstorm.checkers.sequential.by_value import claimed_order, is_witness
+from raftstorm.checkers.consistency.total_order import TotalOrder, every_reader
+from raftstorm.checkers.consistency.write_order import Constraint
+from raftstorm.checkers.sequential.by_value import is_witness, reported_order
 from raftstorm.checkers.sequential.explain import explain
-from raftstorm.checkers.sequential.forced_order import Order
+from raftstorm.checkers.sequential.forced_order import ForcedOrder
 from raftstorm.checkers.sequential.search import search
 from raftstorm.checkers.sequential.steps import INITIAL, Step
 from raftstorm.checkers.verdict import Anomaly
 
-MOST_CELLS: Final = 30_000_000
+MAX_CELLS: Final = 30_000_000
 """The largest vector clocks (steps times sessions, 4 bytes each) for which saturation is tried."""
-MOST_STATES: Final = 20_000
+MAX_STATES: Final = 20_000
 """The maximum number of states that the search visits."""
 
 
-def claimed(steps: Sequence[Step]) -> Finding | None:
+def verify_reported_order(steps: Sequence[Step]) -> LevelResult | None:
     """Returns a positive result if the order of the reported log indexes is a witness."""
-    order = claimed_order(steps)
-    if keeps_time(steps, order) and is_witness(steps, order):
-        return Finding(True, "witness: the order of the reported log indexes, checked by value")
+    order = reported_order(steps)
+    if respects_real_time(steps, order) and is_witness(steps, order):
+        return LevelResult(True, "witness: the order of the reported log indexes, checked by value")
     return None
 
 
-def keeps_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
-    """Returns True if every write comes after all writes that had returned before its invocation, and no read returns a
-    later write."""
+def respects_real_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
+    """Returns True if the writes are in real-time order and no read returns a write invoked after it."""
     latest = -1
     written: dict[str | None, int] = {}
     for number in order:
@@ -61,70 +60,72 @@ def keeps_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
     return True
 
 
-def built(record: Record, wanted: Iterable[Wanted], budget: Budget) -> Finding | None:
+def build_order(reads_from: ReadsFrom, constraints: Iterable[Constraint], budget: Budget) -> LevelResult | None:
     """Returns a positive result if a witness can be built without backtracking."""
-    found = _one_order(record, OneOrder(record, wanted, INITIAL, strict=every_reader), budget)
-    return Finding(True, "witness: an order that was built step by step") if found else None
+    found = _builds_witness(reads_from, TotalOrder(reads_from, constraints, INITIAL, strict=every_reader), budget)
+    return LevelResult(True, "witness: an order that was built step by step") if found else None
 
 
-def _one_order(record: Record, order: OneOrder, budget: Budget) -> bool:
+def _builds_witness(reads_from: ReadsFrom, order: TotalOrder, budget: Budget) -> bool:
     if not order.run(budget):
         return False
-    assert is_witness(record.steps, order.order)
-    assert keeps_time(record.steps, order.order)
+    assert is_witness(reads_from.steps, order.order)
+    assert respects_real_time(reads_from.steps, order.order)
     return True
 
 
-def searched(record: Record, budget: Budget) -> Finding:
+def search_order(reads_from: ReadsFrom, budget: Budget) -> LevelResult:
     """Decides by saturation and a bounded search."""
-    cells = len(record.steps) * len(record.sessions)
-    if cells > MOST_CELLS:
-        return Finding(None, f"no order was found, and {len(record.sessions):,} sessions are too many to refute one")
-    if record.ambiguous:
-        return Finding(None, f"no order was found, and {len(record.ambiguous)} reads have an ambiguous source")
-    order = Order(told_apart(record, range(len(record.steps))), writes_in_time=True)
+    cells = len(reads_from.steps) * len(reads_from.sessions)
+    if cells > MAX_CELLS:
+        return LevelResult(
+            None, f"no order was found, and {len(reads_from.sessions):,} sessions are too many to refute one"
+        )
+    if reads_from.ambiguous:
+        return LevelResult(None, f"no order was found, and {len(reads_from.ambiguous)} reads have an ambiguous source")
+    order = ForcedOrder(with_unique_values(reads_from, range(len(reads_from.steps))), real_time_writes=True)
     if order.saturate(budget) is None:
-        return Finding(False, "saturation (Zennou et al., CAV 2019)", [explain(order, budget)])
-    if _one_order(record, OneOrder(record, (), INITIAL, strict=every_reader, also=order.edges), budget):
-        return Finding(True, "witness: an order that was built step by step after saturation")
+        return LevelResult(False, "saturation (Zennou et al., CAV 2019)", [explain(order, budget)])
+    if _builds_witness(reads_from, TotalOrder(reads_from, (), INITIAL, strict=every_reader, also=order.edges), budget):
+        return LevelResult(True, "witness: an order that was built step by step after saturation")
     try:
-        found = search(order, budget, MOST_STATES)
+        found = search(order, budget, MAX_STATES)
     except OutOfTime:
-        return Finding(None, "saturation found no cycle, and the search reached its limit")
+        return LevelResult(None, "saturation found no cycle, and the search reached its limit")
     if found is None:
-        return Finding(False, "bounded search after saturation", [_no_order(record, budget)])
-    return Finding(True, "bounded search after saturation")
+        return LevelResult(False, "bounded search after saturation", [_no_order(reads_from, budget)])
+    return LevelResult(True, "bounded search after saturation")
 
 
-def told_apart(record: Record, numbers: Sequence[int]) -> list[Step]:
+def with_unique_values(reads_from: ReadsFrom, numbers: Sequence[int]) -> list[Step]:
     """Returns the steps with a unique value for each write."""
     values = {number: f"write {number}".encode() for number in numbers} | {INITIAL_SOURCE: INITIAL}
     return [
         replace(
-            record.steps[number],
-            reads=values[record.source[number]] if number in record.source else None,
-            writes=None if record.steps[number].writes is None else values[number],
+            reads_from.steps[number],
+            reads=values[reads_from.source[number]] if number in reads_from.source else None,
+            writes=None if reads_from.steps[number].writes is None else values[number],
         )
         for number in numbers
     ]
 
 
-def _no_order(record: Record, budget: Budget) -> Anomaly:
-    kept = shrink(range(len(record.steps)), lambda numbers: _has_no_order(record, numbers, budget))
-    operations = [record.steps[number].operation for number in kept]
+def _no_order(reads_from: ReadsFrom, budget: Budget) -> Anomaly:
+    kept = shrink(range(len(reads_from.steps)), lambda numbers: _has_no_order(reads_from, numbers, budget))
+    operations = [reads_from.steps[number].operation for number in kept]
     return Anomaly(
         kind="not-sequential",
         operations=[operation.invoked for operation in operations],
-        text="all orders of these operations were tried, and in each some read misses the last value "
-        f"written: {'; '.join(did(operation) for operation in operations[:MOST_TOLD])}"
-        + (f"; and {len(operations) - MOST_TOLD} more" if len(operations) > MOST_TOLD else ""),
+        text="in every order of these operations, some read misses the latest "
+        f"write: {'; '.join(past_tense(operation) for operation in operations[:MAX_DESCRIBED])}"
+        + (f"; and {len(operations) - MAX_DESCRIBED} more" if len(operations) > MAX_DESCRIBED else ""),
     )
 
 
-def _has_no_order(record: Record, numbers: Sequence[int], budget: Budget) -> bool:
+def _has_no_order(reads_from: ReadsFrom, numbers: Sequence[int], budget: Budget) -> bool:
     """Returns True if the steps include the sources of all their reads and have no valid order."""
     kept = set(numbers)
-    if any(record.source.get(number, INITIAL_SOURCE) not in {*kept, INITIAL_SOURCE} for number in numbers):
+    if any(reads_from.source.get(number, INITIAL_SOURCE) not in {*kept, INITIAL_SOURCE} for number in numbers):
         return False
-    order = Order(told_apart(record, numbers), writes_in_time=True)
-    return order.saturate(budget) is None or search(order, budget, MOST_STATES) is None
+    order = ForcedOrder(with_unique_values(reads_from, numbers), real_time_writes=True)
+    return order.saturate(budget) is None or search(order, budget, MAX_STATES) is None

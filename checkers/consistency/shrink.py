@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from raftstorm.checkers.checker import OutOfTime
 
 
-def shrink(contradiction: Sequence[int], contradicts: Callable[[Sequence[int]], bool]) -> list[int]:
-    """Returns a minimal subset for which the monotonic test `contradicts` holds, or the best one found in time."""
-    kept = list(contradiction)
+def shrink(counterexample: Sequence[int], violates: Callable[[Sequence[int]], bool]) -> list[int]:
+    """Returns a minimal subset for which the monotonic test `violates` holds, or the best one found in time."""
+    kept = list(counterexample)
     size = len(kept)
     try:
         while size > 1:
@@ -17,7 +17,7 @@ def shrink(contradiction: Sequence[int], contradicts: Callable[[Sequence[int]], 
             at = 0
             while at < len(kept) and len(kept) > 1:
                 fewer = kept[:at] + kept[at + size :]
-                if fewer and contradicts(fewer):
+                if fewer and violates(fewer):
                     kept = fewer
                 else:
                     at += size

@@ -20,18 +20,18 @@ from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.consistency.operation_text import did
-from raftstorm.checkers.consistency.reads_from import INITIAL, Record, is_write
+from raftstorm.checkers.consistency.operation_text import past_tense
+from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""
 _BEGINNING: Final = -1
-_SPEND_EVERY: Final = 2048
+_CHECK_INTERVAL: Final = 2048
 
 
-class Replaced(NamedTuple):
+class StaleRead(NamedTuple):
     """A stale read, with its source, the first write that replaced it, and its staleness."""
 
     read: int
@@ -42,7 +42,7 @@ class Replaced(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Told:
+class ReportedIndexes:
     """The highest log index that any client had received after each response."""
 
     events: Sequence[int]
@@ -59,65 +59,67 @@ class Told:
         return bisect_left(self.highest, index)
 
 
-def told(operations: Iterable[Operation]) -> Told:
+def reported_indexes(operations: Iterable[Operation]) -> ReportedIndexes:
     responses = sorted(
         (op.completion.index, op.completion.log_index, op.completion.time)
         for op in operations
         if op.outcome is EventType.OK and op.completion is not None and op.completion.log_index is not None
     )
-    return Told(
+    return ReportedIndexes(
         [event for event, _, _ in responses],
         list(accumulate((index for _, index, _ in responses), max)),
         [time for _, _, time in responses],
     )
 
 
-def stale_reads(record: Record, known: Told, budget: Budget) -> list[Replaced]:
+def stale_reads(reads_from: ReadsFrom, known: ReportedIndexes, budget: Budget) -> list[StaleRead]:
     """Returns the reads that were stale, key by key."""
     keys: dict[str | None, list[int]] = {}
-    for number, step in enumerate(record.steps):
+    for number, step in enumerate(reads_from.steps):
         keys.setdefault(step.key, []).append(number)
-    settled = _settled(record)
-    found: list[Replaced] = []
+    settled = _settled(reads_from)
+    found: list[StaleRead] = []
     for numbers in keys.values():
         budget.spend()
-        writes = [number for number in numbers if record.steps[number].writes is not None and number in settled]
-        reads = [number for number in numbers if not is_write(record.steps[number]) and number in record.source]
-        indexes = _indexes(record, writes, numbers)
+        writes = [number for number in numbers if reads_from.steps[number].writes is not None and number in settled]
+        reads = [number for number in numbers if not is_write(reads_from.steps[number]) and number in reads_from.source]
+        indexes = _indexes(reads_from, writes, numbers)
         stale = (
-            _by_time(record, writes, reads, settled) if indexes is None else _by_index(record, indexes, reads, known)
+            _by_time(reads_from, writes, reads, settled)
+            if indexes is None
+            else _by_index(reads_from, indexes, reads, known)
         )
         found += stale
     return found
 
 
-def _settled(record: Record) -> dict[int, tuple[int, int]]:
+def _settled(reads_from: ReadsFrom) -> dict[int, tuple[int, int]]:
     """Returns the event index and time by which each write had taken effect, if that is known."""
     settled: dict[int, tuple[int, int]] = {}
-    for number, step in enumerate(record.steps):
+    for number, step in enumerate(reads_from.steps):
         completion = step.operation.completion
         if step.operation.outcome is not EventType.OK or completion is None:
             continue
         moment = (completion.index, completion.time)
         if step.writes is not None:
             settled[number] = min(moment, settled.get(number, moment))
-        source = record.source.get(number, INITIAL)
+        source = reads_from.source.get(number, INITIAL)
         if source != INITIAL:
             settled[source] = min(moment, settled.get(source, moment))
     return settled
 
 
 def _by_time(
-    record: Record, writes: Sequence[int], reads: Sequence[int], settled: dict[int, tuple[int, int]]
-) -> Iterator[Replaced]:
-    invoked = [record.steps[number].operation.invoked for number in writes]
+    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, tuple[int, int]]
+) -> Iterator[StaleRead]:
+    invoked = [reads_from.steps[number].operation.invoked for number in writes]
     soonest = list(accumulate(((settled[number], number) for number in reversed(writes)), min))[::-1]
     """For each write, the first to be settled among it and those invoked after it."""
-    ends = sorted((settled[number][0], record.steps[number].operation.invoked) for number in writes)
+    ends = sorted((settled[number][0], reads_from.steps[number].operation.invoked) for number in writes)
     open_since: list[int] = []
     begun = ended = 0
     for read in reads:
-        now, source = record.steps[read].operation.invoked, record.source[read]
+        now, source = reads_from.steps[read].operation.invoked, reads_from.source[read]
         since = _BEGINNING if source == INITIAL else settled[source][0]
         while begun < len(writes) and invoked[begun] < now:
             insort(open_since, invoked[begun])
@@ -129,14 +131,14 @@ def _by_time(
         versions = begun - first - (len(open_since) - bisect_right(open_since, since))
         if versions > 0:
             (_, time), by = soonest[first]
-            yield Replaced(read, source, by, versions, record.steps[read].operation.invoke.time - time)
+            yield StaleRead(read, source, by, versions, reads_from.steps[read].operation.invoke.time - time)
 
 
-def _indexes(record: Record, writes: Sequence[int], numbers: Sequence[int]) -> dict[int, int] | None:
+def _indexes(reads_from: ReadsFrom, writes: Sequence[int], numbers: Sequence[int]) -> dict[int, int] | None:
     """Returns each write's log index (an upper bound for indeterminate ones), or None if any is missing."""
     found: dict[int, int] = {}
     for number in numbers:
-        step = record.steps[number]
+        step = reads_from.steps[number]
         completion = step.operation.completion
         if step.operation.outcome is not EventType.OK:
             continue
@@ -145,29 +147,32 @@ def _indexes(record: Record, writes: Sequence[int], numbers: Sequence[int]) -> d
         if step.writes is not None:
             found[number] = completion.log_index
     for number in numbers:
-        source, completion = record.source.get(number, INITIAL), record.steps[number].operation.completion
-        if source != INITIAL and record.steps[source].operation.returned == PENDING and number in record.source:
+        source, completion = reads_from.source.get(number, INITIAL), reads_from.steps[number].operation.completion
+        if source != INITIAL and reads_from.steps[source].operation.returned == PENDING and number in reads_from.source:
             if completion is None or completion.log_index is None:
                 return None
             found[source] = min(completion.log_index, found.get(source, completion.log_index))
     return found if all(number in found for number in writes) else None
 
 
-def _by_index(record: Record, indexes: dict[int, int], reads: Sequence[int], known: Told) -> Iterator[Replaced]:
-    certain = sorted((i, write) for write, i in indexes.items() if record.steps[write].operation.returned != PENDING)
+def _by_index(
+    reads_from: ReadsFrom, indexes: dict[int, int], reads: Sequence[int], known: ReportedIndexes
+) -> Iterator[StaleRead]:
+    certain = sorted(
+        (i, write) for write, i in indexes.items() if reads_from.steps[write].operation.returned != PENDING
+    )
     log_indexes = [index for index, _ in certain]
     for read in reads:
-        operation, source = record.steps[read].operation, record.source[read]
+        operation, source = reads_from.steps[read].operation, reads_from.source[read]
         first = bisect_right(log_indexes, 0 if source == INITIAL else indexes[source])
         versions = bisect_right(log_indexes, known.before(operation.invoked)) - first
         if versions > 0:
             replaced_at = known.times[known.first(log_indexes[first])]
-            yield Replaced(read, source, certain[first][1], versions, operation.invoke.time - replaced_at)
+            yield StaleRead(read, source, certain[first][1], versions, operation.invoke.time - replaced_at)
 
 
-def summary(record: Record, stale: Sequence[Replaced], measured: int) -> dict[str, Any]:
-    """Returns numbers for tables and plots. Quantiles are over all measured reads, including those that were not
-    stale."""
+def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:
+    """Returns statistics for tables and plots. Quantiles include the reads that were not stale."""
     fresh = measured - len(stale)
     times = [0] * fresh + sorted(each.stale_ns for each in stale)
     versions = [0] * fresh + sorted(each.versions for each in stale)
@@ -179,8 +184,8 @@ def summary(record: Record, stale: Sequence[Replaced], measured: int) -> dict[st
         }
     if stale:
         result["histogram_ms"] = _histogram([each.stale_ns / 1e6 for each in stale])
-        result["worst"] = _worst(record, max(stale, key=lambda each: (each.stale_ns, each.versions)))
-        result["most_versions"] = _worst(record, max(stale, key=lambda each: (each.versions, each.stale_ns)))
+        result["worst"] = _worst(reads_from, max(stale, key=lambda each: (each.stale_ns, each.versions)))
+        result["most_versions"] = _worst(reads_from, max(stale, key=lambda each: (each.versions, each.stale_ns)))
     return result
 
 
@@ -190,7 +195,7 @@ def _quantiles(ordered: Sequence[int]) -> dict[str, int]:
 
 
 def _histogram(values_ms: Sequence[float]) -> list[list[Any]]:
-    """[upper end in milliseconds (null: none), number of reads] for each bucket, up to the last that is not empty."""
+    """Returns [upper bound in ms or None, count] for each bucket, up to the last non-empty one."""
     counts = [0] * (len(BUCKETS_MS) + 1)
     for value in values_ms:
         counts[bisect_left(BUCKETS_MS, value)] += 1
@@ -198,14 +203,14 @@ def _histogram(values_ms: Sequence[float]) -> list[list[Any]]:
     return [[end, count] for end, count in zip((*BUCKETS_MS, None), counts, strict=True)][: last + 1]
 
 
-def _worst(record: Record, each: Replaced) -> dict[str, Any]:
-    read, by = record.steps[each.read].operation, record.steps[each.by].operation
+def _worst(reads_from: ReadsFrom, each: StaleRead) -> dict[str, Any]:
+    read, by = reads_from.steps[each.read].operation, reads_from.steps[each.by].operation
     involved = [each.read, each.by, *([each.source] if each.source != INITIAL else [])]
     writes = "1 later write" if each.versions == 1 else f"{each.versions:,} later writes"
     return {
         "milliseconds": round(each.stale_ns / 1e6, 3),
         "versions": each.versions,
-        "operations": sorted(record.steps[number].operation.invoked for number in involved),
-        "text": f"{did(read, node=True)}, {each.stale_ns / 1e6:.1f} ms after that had certainly been replaced, with "
-        f"{writes} to it in effect; the first of them: {did(by)}",
+        "operations": sorted(reads_from.steps[number].operation.invoked for number in involved),
+        "text": f"{past_tense(read, node=True)}, {each.stale_ns / 1e6:.1f} ms after it was overwritten, with "
+        f"{writes} to it in effect; the first of them: {past_tense(by)}",
     }

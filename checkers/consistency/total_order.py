@@ -19,11 +19,11 @@ from itertools import pairwise
 from typing import Final
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.consistency.reads_from import INITIAL, Record, is_write
-from raftstorm.checkers.consistency.write_order import Circle, Wanted
+from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
+from raftstorm.checkers.consistency.write_order import Constraint, Cycle
 from raftstorm.checkers.sequential.steps import Step
 
-_SPEND_EVERY: Final = 2048
+_CHECK_INTERVAL: Final = 2048
 
 
 def no_reader(_: Step) -> bool:
@@ -53,35 +53,35 @@ class _Key:
     """The compare-and-set that waits until all other readers of the current value have been taken."""
 
 
-class OneOrder:
+class TotalOrder:
     """Builds a total order. `also` adds (earlier, later) constraints between steps."""
 
     def __init__(
         self,
-        record: Record,
-        wanted: Iterable[Wanted],
+        reads_from: ReadsFrom,
+        constraints: Iterable[Constraint],
         initial: bytes,
         *,
         strict: Callable[[Step], bool] = no_reader,
         also: Iterable[tuple[int, int]] = (),
     ) -> None:
-        self._record = record
+        self._reads_from = reads_from
         self._initial = initial
-        self._strict = [strict(step) for step in record.steps]
-        self._constraints = [each for each in wanted if each.then != INITIAL]
-        self._after: list[list[int]] = [[] for _ in record.steps]
-        self._missing = [0] * len(record.steps)
+        self._strict = [strict(step) for step in reads_from.steps]
+        self._constraints = [each for each in constraints if each.then != INITIAL]
+        self._after: list[list[int]] = [[] for _ in reads_from.steps]
+        self._missing = [0] * len(reads_from.steps)
         self._keys: dict[str | None, _Key] = {}
         self._strict_readers: dict[int, int] = {}
         self.order: list[int] = []
-        self._rank = _ranks(record)
+        self._rank = _ranks(reads_from)
         self._connect()
         for before, number in also:
             self._precedes(before, number)
-        self._writes = [number for number, step in enumerate(record.steps) if is_write(step)]
-        self._returns = [(record.steps[number].operation.returned, number) for number in self._writes]
+        self._writes = [number for number, step in enumerate(reads_from.steps) if is_write(step)]
+        self._returns = [(reads_from.steps[number].operation.returned, number) for number in self._writes]
         heapq.heapify(self._returns)
-        self._taken = [False] * len(record.steps)
+        self._taken = [False] * len(reads_from.steps)
         self._early: list[tuple[int, int]] = []
         """Writes that only have to wait for earlier ones, by invocation."""
         self._awaited: set[int] = set()
@@ -91,11 +91,11 @@ class OneOrder:
         """A heap of enabled steps by rank. Reads come first, because they can block writes."""
 
     def _connect(self) -> None:
-        for session in self._record.sessions.values():
+        for session in self._reads_from.sessions.values():
             for before, number in pairwise(session):
                 self._precedes(before, number)
-        for read, source in self._record.source.items():
-            key = self._keys.setdefault(self._record.steps[read].key, _Key())
+        for read, source in self._reads_from.source.items():
+            key = self._keys.setdefault(self._reads_from.steps[read].key, _Key())
             if source != INITIAL:
                 self._precedes(source, read)
                 self._strict_readers[source] = self._strict_readers.get(source, 0) + self._strict[read]
@@ -114,13 +114,13 @@ class OneOrder:
             if not missing:
                 self._offer(number)
         while (chosen := self._next()) is not None:
-            if len(self.order) % _SPEND_EVERY == 0:
+            if len(self.order) % _CHECK_INTERVAL == 0:
                 budget.spend()
             self._take(chosen)
-        return len(self.order) == len(self._record.steps)
+        return len(self.order) == len(self._reads_from.steps)
 
     def _offer(self, number: int) -> None:
-        step = self._record.steps[number]
+        step = self._reads_from.steps[number]
         if is_write(step):
             heapq.heappush(self._early, (step.operation.invoked, number))
         else:
@@ -132,14 +132,14 @@ class OneOrder:
             if not self._ready:
                 return None
             _, number = heapq.heappop(self._ready)
-            key = self._keys.setdefault(self._record.steps[number].key, _Key())
+            key = self._keys.setdefault(self._reads_from.steps[number].key, _Key())
             if self._taken[number]:
                 continue
             if not self._reads_fit(number, key):
                 self._await(number, key)
-            elif self._record.steps[number].writes is None or not key.unread:
+            elif self._reads_from.steps[number].writes is None or not key.unread:
                 return number
-            elif not (self._strict[number] and number in self._record.source):
+            elif not (self._strict[number] and number in self._reads_from.source):
                 heapq.heappush(key.writers, (self._rank[number], number))
             elif key.unread == 1:
                 return number
@@ -148,7 +148,7 @@ class OneOrder:
 
     def _await(self, number: int, key: _Key) -> None:
         """The source of a waiting read is tried before other writes."""
-        source = self._record.source.get(number)
+        source = self._reads_from.source.get(number)
         key.waiting.setdefault(source, []).append(number)
         if source is not None and source != INITIAL:
             self._awaited.add(source)
@@ -166,19 +166,21 @@ class OneOrder:
     def _reads_fit(self, number: int, key: _Key) -> bool:
         if not self._strict[number]:
             return True
-        source = self._record.source.get(number)
+        source = self._reads_from.source.get(number)
         if source is not None:
             return key.holder == source
-        step = self._record.steps[number]
-        future = key.holder != INITIAL and self._record.steps[key.holder].operation.invoked > step.operation.returned
+        step = self._reads_from.steps[number]
+        future = (
+            key.holder != INITIAL and self._reads_from.steps[key.holder].operation.invoked > step.operation.returned
+        )
         return (self._initial if key.value is None else key.value) == step.reads and not future
 
     def _take(self, number: int) -> None:
-        step = self._record.steps[number]
+        step = self._reads_from.steps[number]
         self._taken[number] = True
         self.order.append(number)
         key = self._keys.setdefault(step.key, _Key())
-        if self._strict[number] and number in self._record.source:
+        if self._strict[number] and number in self._reads_from.source:
             key.unread -= 1
         if step.writes is not None:
             key.holder, key.value, key.unread = number, step.writes, self._strict_readers.get(number, 0)
@@ -191,7 +193,7 @@ class OneOrder:
                 self._offer(following)
 
     def _wake(self, number: int) -> None:
-        first = number in self._awaited or not is_write(self._record.steps[number])
+        first = number in self._awaited or not is_write(self._reads_from.steps[number])
         rank = -1 if first else self._rank[number]
         heapq.heappush(self._ready, (rank, number))
 
@@ -204,7 +206,7 @@ class OneOrder:
         if not key.unread and key.writers:
             self._wake(heapq.heappop(key.writers)[1])
 
-    def circle(self) -> Circle:
+    def find_cycle(self) -> Cycle:
         """Returns the blocking cycle, after `run` has failed without strict readers."""
         before = self._predecessors()
         seen: dict[int, int] = {}
@@ -216,22 +218,22 @@ class OneOrder:
             number = before[number]
         members = path[seen[number] :]
         pairs = set(zip([*members[1:], members[0]], members, strict=True))
-        return Circle(members, [each for each in self._constraints if (each.first, each.then) in pairs])
+        return Cycle(members, [each for each in self._constraints if (each.first, each.then) in pairs])
 
     def _predecessors(self) -> dict[int, int]:
         left = [number for number in range(len(self._taken)) if not self._taken[number]]
         before = {after: number for number in left for after in self._after[number]}
         earliest = self._returns[0] if self._returns else None
         for number in left:
-            if earliest is not None and is_write(self._record.steps[number]) and number not in before:
+            if earliest is not None and is_write(self._reads_from.steps[number]) and number not in before:
                 before[number] = earliest[1]
         return before
 
 
-def _ranks(record: Record) -> list[int]:
+def _ranks(reads_from: ReadsFrom) -> list[int]:
     """Ranks steps by when they were first acknowledged or read, as a guess at their real order."""
-    ranks = [step.operation.returned for step in record.steps]
-    for read, source in record.source.items():
+    ranks = [step.operation.returned for step in reads_from.steps]
+    for read, source in reads_from.source.items():
         if source != INITIAL:
-            ranks[source] = min(ranks[source], record.steps[read].operation.returned)
+            ranks[source] = min(ranks[source], reads_from.steps[read].operation.returned)
     return ranks

@@ -23,14 +23,14 @@ import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from raftstorm.checkers.consistency.reads_from import INITIAL, Record, is_write
+from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
 from raftstorm.checkers.history import PENDING
 
 _BEFORE_ALL = -1
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class Constraint:
     """Requires that write `first` precedes `then`, because `read` returned `then` and must have seen `first`.
 
     The constraint is unsatisfiable if `then` is INITIAL.
@@ -42,11 +42,11 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Circle:
+class Cycle:
     """A cycle of constraints. `members` are the writes whose timing contributes to it."""
 
     members: Sequence[int]
-    wanted: Sequence[Wanted]
+    constraints: Sequence[Constraint]
 
 
 @dataclass(slots=True)
@@ -69,27 +69,27 @@ class Block:
 class KeyOrder:
     """The blocks of one key, whose writes must be linearizable by themselves."""
 
-    def __init__(self, record: Record, numbers: Iterable[int]) -> None:
+    def __init__(self, reads_from: ReadsFrom, numbers: Iterable[int]) -> None:
         """Builds the blocks from the step numbers of one key."""
-        self._record = record
+        self._reads_from = reads_from
         self._replaced_by: dict[int, int] = {}
         self._block: dict[int, int] = {INITIAL: 0}
         self._rank: dict[int, int] = {INITIAL: -1}
-        own = [number for number in numbers if is_write(record.steps[number])]
+        own = [number for number in numbers if is_write(reads_from.steps[number])]
         for number in own:
             if self._is_replacement(number):
-                self._replaced_by.setdefault(record.source[number], number)
+                self._replaced_by.setdefault(reads_from.source[number], number)
         self.blocks = [self._build(0, INITIAL)]
         self.blocks[0].earliest = _BEFORE_ALL
         for number in own:
-            follows = self._replaced_by.get(record.source.get(number, number)) == number
-            if record.steps[number].writes is not None and not follows and number not in self._block:
+            follows = self._replaced_by.get(reads_from.source.get(number, number)) == number
+            if reads_from.steps[number].writes is not None and not follows and number not in self._block:
                 self.blocks.append(self._build(len(self.blocks), number))
         for number in own:
             self._extend_bounds(number)
 
     def _is_replacement(self, number: int) -> bool:
-        return self._record.steps[number].writes is not None and number in self._record.source
+        return self._reads_from.steps[number].writes is not None and number in self._reads_from.source
 
     def _build(self, index: int, start: int) -> Block:
         chain: list[int] = []
@@ -101,18 +101,18 @@ class KeyOrder:
         return Block([number for number in chain if number != INITIAL])
 
     def _extend_bounds(self, number: int) -> None:
-        step = self._record.steps[number]
-        index = number if step.writes is not None else self._record.source.get(number)
+        step = self._reads_from.steps[number]
+        index = number if step.writes is not None else self._reads_from.source.get(number)
         if index is not None and index in self._block:
             self.blocks[self._block[index]].add(number, step.operation.invoked, step.operation.returned)
 
-    def circle(self, wanted: Iterable[Wanted]) -> Circle | None:
+    def find_cycle(self, constraints: Iterable[Constraint]) -> Cycle | None:
         """Returns a cycle, or None if the constraints can be satisfied."""
-        between: dict[tuple[int, int], Wanted] = {}
-        for each in wanted:
+        between: dict[tuple[int, int], Constraint] = {}
+        for each in constraints:
             first, then = self._block[each.first], self._block[each.then]
             if first == then and self._rank[each.first] > self._rank[each.then]:
-                return Circle(self._links(each.first, each.then), [each])
+                return Cycle(self._links(each.first, each.then), [each])
             if first != then:
                 between.setdefault((first, then), each)
         left = _BlockSorter(self.blocks, between).run()
@@ -123,7 +123,7 @@ class KeyOrder:
         low, high = sorted((self._rank.get(one, 0), self._rank.get(other, 0)))
         return [each for each in self.blocks[self._block[one]].writes if low <= self._rank[each] <= high]
 
-    def _cycle_among(self, left: set[int], between: Mapping[tuple[int, int], Wanted]) -> Circle:
+    def _cycle_among(self, left: set[int], between: Mapping[tuple[int, int], Constraint]) -> Cycle:
         before = _predecessors(self.blocks, left, between)
         seen: dict[int, int] = {}
         path: list[int] = []
@@ -133,11 +133,11 @@ class KeyOrder:
             path.append(block)
             block = before[block]
         around = [*path[seen[block] :], block]
-        return Circle(*self._cycle_evidence(list(zip(around[1:], around, strict=False)), between))
+        return Cycle(*self._cycle_evidence(list(zip(around[1:], around, strict=False)), between))
 
     def _cycle_evidence(
-        self, pairs: Sequence[tuple[int, int]], between: Mapping[tuple[int, int], Wanted]
-    ) -> tuple[list[int], list[Wanted]]:
+        self, pairs: Sequence[tuple[int, int]], between: Mapping[tuple[int, int], Constraint]
+    ) -> tuple[list[int], list[Constraint]]:
         """Returns members and requirements for a cycle of (earlier, later) blocks."""
         used = [between[pair] for pair in pairs if pair in between]
         touched: dict[int, list[int]] = {}
@@ -155,14 +155,14 @@ class KeyOrder:
     def _joined(self, block: int, ends: Sequence[int]) -> Iterator[int]:
         """Yields the given members of a block and the writes that link them."""
         yield from (number for number in ends if number != INITIAL)
-        ranks = [self._rank[end] if end in self._rank else self._rank[self._record.source[end]] for end in ends]
+        ranks = [self._rank[end] if end in self._rank else self._rank[self._reads_from.source[end]] for end in ends]
         yield from (each for each in self.blocks[block].writes if min(ranks) <= self._rank[each] <= max(ranks))
 
 
 class _BlockSorter:
     """Removes blocks, each time one that none of the remaining ones precedes."""
 
-    def __init__(self, blocks: Sequence[Block], between: Mapping[tuple[int, int], Wanted]) -> None:
+    def __init__(self, blocks: Sequence[Block], between: Mapping[tuple[int, int], Constraint]) -> None:
         self._blocks = blocks
         self._missing = [0] * len(blocks)
         self._successors: list[list[int]] = [[] for _ in blocks]
@@ -212,7 +212,9 @@ class _BlockSorter:
         return at == len(self._by_return) or self._blocks[self._by_return[at]].earliest >= self._blocks[block].latest
 
 
-def _predecessors(blocks: Sequence[Block], left: set[int], between: Mapping[tuple[int, int], Wanted]) -> dict[int, int]:
+def _predecessors(
+    blocks: Sequence[Block], left: set[int], between: Mapping[tuple[int, int], Constraint]
+) -> dict[int, int]:
     """For each remaining block, another one that precedes it."""
     before = {then: first for first, then in between if first in left and then in left}
     by_return = sorted(left, key=lambda b: blocks[b].earliest)

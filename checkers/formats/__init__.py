@@ -1,13 +1,11 @@
 """Readers for history files. `read` is the entry point.
 
-    decoding.py, detect.py    decompress and decode a file, and recognize its format
-    edn.py, json_objects.py   parse EDN and JSON; edn_lines.py transcodes large EDN files to JSON
-    native.py, jepsen_*.py, elle_edn.py, porcupine_kv.py
-                              formats with one record per event
-    operation_rows.py, csv_rows.py, porcupine_json.py
-                              formats with one record per operation
-    normalize.py              the steps that all formats share, ending in builder.py
-    export.py                 writes a history for Knossos and Elle
+    - file_decoding.py, detect.py: decompress and decode a file, and recognize its format
+- edn.py, json_objects.py: parse EDN and JSON; edn_lines.py transcodes large EDN files to JSON
+- raftstorm.py, jepsen_*.py, elle_edn.py, porcupine_kv.py: formats with one record per event
+- operation_rows.py, csv_rows.py, porcupine_json.py: formats with one record per operation
+- normalize.py: the steps that all formats share, ending in history_builder.py
+- export.py: writes a history for Knossos and Elle
 
 To add a format, write a reader that passes `Record`s to `build_history`, and register it in READERS and detect.py.
 
@@ -23,9 +21,9 @@ from typing import Final, Unpack
 
 from raftstorm.checkers.errors import BadOption, suggest
 from raftstorm.checkers.formats.csv_rows import read_csv
-from raftstorm.checkers.formats.detect import detected
+from raftstorm.checkers.formats.detect import detect_format
 from raftstorm.checkers.formats.elle_edn import read_elle_edn
-from raftstorm.checkers.formats.file_decoding import opened, strip_ci_prefixes
+from raftstorm.checkers.formats.file_decoding import strip_ci_prefixes, to_utf8
 from raftstorm.checkers.formats.jepsen_edn import read_jepsen_edn
 from raftstorm.checkers.formats.jepsen_json import read_jepsen_json
 from raftstorm.checkers.formats.jepsen_log import read_jepsen_log
@@ -67,8 +65,8 @@ def read(
     """Parses a history and returns it with the name of its format. Raises UnknownFormat, BadOption and HistoryError.
 
     `order` is "lines" or "time" and decides which counts if the two conflict. By default, both are checked."""
-    data = strip_ci_prefixes(opened(data))
-    name = detected(data) if format == AUTO else format
+    data = strip_ci_prefixes(to_utf8(data))
+    name = detect_format(data) if format == AUTO else format
     if format == AUTO and name == ELLE_EDN and not options.get("of_elle", True):
         name = JEPSEN_EDN
     if name not in READERS:

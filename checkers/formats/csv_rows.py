@@ -15,7 +15,7 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
-from raftstorm.checkers.formats.file_decoding import decoded
+from raftstorm.checkers.formats.file_decoding import decode_utf8
 from raftstorm.checkers.formats.json_objects import reject_deep
 from raftstorm.checkers.formats.normalize import ReadOptions
 from raftstorm.checkers.formats.operation_rows import Row, history_from_rows, roles_of
@@ -37,7 +37,7 @@ def find_header(text: str) -> tuple[int, str] | None:
 
 
 def read_csv(data: bytes, **options: Unpack[ReadOptions]) -> History:
-    text = decoded(data)
+    text = decode_utf8(data)
     if (header := find_header(text)) is None:
         raise HistoryError(1, "expected a header row such as process,f,key,value,start,end")
     rows = [*_rows(text, *header, options.get("verbatim", False))]

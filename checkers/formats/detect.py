@@ -8,16 +8,16 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.csv_rows import find_header
-from raftstorm.checkers.formats.edn import elements_of
-from raftstorm.checkers.formats.file_decoding import decoded
+from raftstorm.checkers.formats.edn import read_elements
+from raftstorm.checkers.formats.file_decoding import decode_utf8
 from raftstorm.checkers.formats.history_builder import NO_OPERATIONS
-from raftstorm.checkers.formats.jepsen_log import logged
+from raftstorm.checkers.formats.jepsen_log import is_jepsen_log
 from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects
-from raftstorm.checkers.formats.micro_operations import OF_ELLE, TRANSACTION, is_transaction
+from raftstorm.checkers.formats.micro_operations import ELLE_STEPS, TRANSACTION, is_transaction
 from raftstorm.checkers.formats.operation_rows import roles_of
 from raftstorm.checkers.formats.porcupine_json import is_etcd_request
 from raftstorm.checkers.formats.porcupine_kv import FUNCTIONS
-from raftstorm.checkers.formats.records import shown
+from raftstorm.checkers.formats.records import short_repr
 from raftstorm.checkers.history import HistoryError
 
 _JSON: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*(?:\[\s*)?\{\s*"')
@@ -27,11 +27,11 @@ NATIVE_ONLY: Final = frozenset(("key", "node", "log_index", "min_index", "sessio
 SAMPLE_SIZE: Final = 20
 
 
-def detected(data: bytes) -> str:
+def detect_format(data: bytes) -> str:
     """Returns the name of the format. Raises HistoryError if none matches."""
     if _JSON.match(data):
         return _json_format(data)
-    text = decoded(data)
+    text = decode_utf8(data)
     error = None
     if _EDN.match(text):
         try:
@@ -40,7 +40,7 @@ def detected(data: bytes) -> str:
             error = edn_error
     if find_header(text) is not None:
         return "csv"
-    if logged(text):
+    if is_jepsen_log(text):
         return "jepsen-log"
     first = text.strip().split("\n")[0][:30].rstrip()
     raise error or HistoryError(
@@ -66,9 +66,9 @@ def _json_format(data: bytes) -> str:
 
 
 def _edn_format(text: str) -> str:
-    for line, element in elements_of(text):
+    for line, element in read_elements(text):
         if not isinstance(element, dict) or "type" not in element:
-            raise HistoryError(line, f"{shown(element)} is not an event: expected a map with :type")
+            raise HistoryError(line, f"{short_repr(element)} is not an event: expected a map with :type")
         if element.get("process") != NEMESIS:
             return _edn_dialect(element)
     raise HistoryError(1, NO_OPERATIONS)
@@ -78,6 +78,6 @@ def _edn_dialect(event: dict[Any, Any]) -> str:
     f, value = event.get("f"), event.get("value")
     if f in FUNCTIONS and "key" in event:
         return "porcupine-kv"
-    if is_transaction(value, OF_ELLE) or (f in (TRANSACTION, None) and value in ([], ())):
+    if is_transaction(value, ELLE_STEPS) or (f in (TRANSACTION, None) and value in ([], ())):
         return "elle-edn"
     return "jepsen-edn"

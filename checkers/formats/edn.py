@@ -1,9 +1,7 @@
 """A parser for EDN (github.com/edn-format/edn) that reports line numbers.
 
-No package on PyPI fits: edn_format is maintained, but takes
-2 s for a megabyte, reports no lines for elements and wrong ones for errors, and depends on a
-parser generator and time zone data; the others are unmaintained or read another dialect. Histories need only:
-nil, booleans, numbers, strings, characters, keywords, symbols, lists, vectors, maps, sets, comments, `#_` and tags.
+No package on PyPI fits. edn_format takes 2 s per megabyte, reports no lines for elements and wrong ones for errors,
+and depends on a parser generator and time zone data. The others are unmaintained or read another dialect.
 
 | EDN | here |
 |---|---|
@@ -19,9 +17,8 @@ nil, booleans, numbers, strings, characters, keywords, symbols, lists, vectors, 
 | #:name{:a 1} | {:name/a 1} |
 | #<...>, #"...", #'name | Symbol: what Clojure prints for objects, patterns and vars |
 
-For speed, a map or vector that contains only atoms is one token, which is split
-at its spaces, and parsed atoms are cached. Time and memory are always proportional
-to the input.
+For speed, a map or vector that contains only atoms is one token, which is split at its spaces, and parsed atoms are
+cached. Time and memory are proportional to the input.
 """
 
 from __future__ import annotations
@@ -31,7 +28,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
-from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES
+from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES
 from raftstorm.checkers.history import HistoryError
 
 
@@ -94,15 +91,15 @@ _CHARACTERS: Final = {
 }
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", "f": "\f", "b": "\b", '"': '"', "\\": "\\"}
 _SURROGATES: Final = re.compile("[\ud800-\udfff]")
-_NOTHING: Final = object()
-LONGEST_ODD: Final = 20
+_NO_VALUE: Final = object()
+MAX_INVALID_TOKEN: Final = 20
 """How many characters of an invalid token are shown; see _TOKEN."""
-MOST_NESTED: Final = 100
-MOST_DIGITS: Final = 300
+MAX_DEPTH: Final = 100
+MAX_DIGITS: Final = 300
 """Python converts long numbers in quadratic time, and refuses very long ones."""
-MOST_VALUES: Final = 1 << 21
+MAX_VALUES: Final = 1 << 21
 """The maximum number of tokens in one event, including line ends."""
-MOST_ATOMS: Final = 100_000
+MAX_ATOMS: Final = 100_000
 
 
 class _Atoms(dict[str, Any]):
@@ -112,7 +109,7 @@ class _Atoms(dict[str, Any]):
 
     def __missing__(self, token: str) -> Any:
         value = _atom(token, self.line)
-        if len(self) >= MOST_ATOMS:
+        if len(self) >= MAX_ATOMS:
             self.clear()
         self[token] = value
         return value
@@ -127,7 +124,7 @@ def _atom(token: str, line: int) -> Any:
         return Keyword(token[1:])
     if _INTEGER.fullmatch(token) or _FLOAT.fullmatch(token):
         return _number(token, line)
-    if _HEX.fullmatch(token) and len(token) <= MOST_DIGITS:
+    if _HEX.fullmatch(token) and len(token) <= MAX_DIGITS:
         return int(token.rstrip("N"), 16)
     if (token[0].isdigit() and not _RATIO.fullmatch(token)) or token == ":":
         raise HistoryError(line, f"{_short(token)!r} is not EDN")
@@ -135,8 +132,8 @@ def _atom(token: str, line: int) -> Any:
 
 
 def _number(token: str, line: int) -> int | float:
-    if len(token) > MOST_DIGITS:
-        raise HistoryError(line, f"a number of more than {MOST_DIGITS} digits")
+    if len(token) > MAX_DIGITS:
+        raise HistoryError(line, f"a number has more than {MAX_DIGITS} digits")
     if _INTEGER.fullmatch(token):
         return int(token.rstrip("N"))
     number = float(token.rstrip("M"))
@@ -154,7 +151,7 @@ def read_all(text: str) -> Iterator[tuple[int, Any]]:
     return _Reader(text).elements(closing="")
 
 
-def elements_of(text: str) -> Iterator[tuple[int, Any]]:
+def read_elements(text: str) -> Iterator[tuple[int, Any]]:
     """Like read_all; but if the whole text is a single list or vector, its elements."""
     opening = re.match(r"(?:[\s,]|;[^\n]*+)*+([\[(])", text)
     if opening is None:
@@ -181,17 +178,17 @@ class _Reader:
                 return
             line = self._line
             if token[0] in "{[(#":
-                self._tokens = islice(self._all, MOST_VALUES)
+                self._tokens = islice(self._all, MAX_VALUES)
             value = self._value(token, closing, 1)
-            if value is not _NOTHING:
+            if value is not _NO_VALUE:
                 yield line, value
         if closing:
             raise self._end_error(closing)
 
     def _until(self, closing: str, depth: int) -> list[Any]:
         """Parses the rest of a collection after its opening bracket."""
-        if depth > MOST_NESTED:
-            raise HistoryError(self._line, f"brackets are nested more than {MOST_NESTED} deep")
+        if depth > MAX_DEPTH:
+            raise HistoryError(self._line, f"brackets are nested more than {MAX_DEPTH} deep")
         items: list[Any] = []
         atoms = self._atoms
         for token in self._tokens:
@@ -199,23 +196,23 @@ class _Reader:
                 items.append(atoms[token])
             elif token == closing:
                 return items
-            elif (value := self._value(token, closing, depth + 1)) is not _NOTHING:
+            elif (value := self._value(token, closing, depth + 1)) is not _NO_VALUE:
                 items.append(value)
         raise self._end_error(closing)
 
     def _one(self, depth: int) -> Any:
         """Parses the element that must follow a tag."""
-        if depth > MOST_NESTED:
-            raise HistoryError(self._line, f"brackets are nested more than {MOST_NESTED} deep")
+        if depth > MAX_DEPTH:
+            raise HistoryError(self._line, f"brackets are nested more than {MAX_DEPTH} deep")
         for token in self._tokens:
             value = self._value(token, "", depth + 1)
-            if value is not _NOTHING:
+            if value is not _NO_VALUE:
                 return value
         raise self._end_error("an element")
 
     def _end_error(self, expected: str) -> HistoryError:
         if next(self._all, None) is not None:
-            return HistoryError(self._line, f"more than {MOST_VALUES:,} values in one event")
+            return HistoryError(self._line, f"more than {MAX_VALUES:,} values in one event")
         return HistoryError(self._line, f"expected {expected} before the end of the input")
 
     def _value(self, token: str, closing: str, depth: int) -> Any:
@@ -223,7 +220,7 @@ class _Reader:
         match token[0]:
             case "\n":
                 self._line += 1
-                return _NOTHING
+                return _NO_VALUE
             case "[":
                 return self._until("]", depth) if token == "[" else self._flat(token, "]")
             case "{":
@@ -238,7 +235,7 @@ class _Reader:
             case "\\":
                 return self._character(token[1:])
             case ";":
-                return _NOTHING
+                return _NO_VALUE
             case ")" | "]" | "}":
                 raise HistoryError(self._line, f"expected {closing or 'an element'}, found {token}")
             case _:
@@ -249,8 +246,8 @@ class _Reader:
         """Parses a map or vector that contains only atoms."""
         if token[-1] != closing:
             raise HistoryError(self._line, f"expected {closing}, found {token[-1]}")
-        if len(token) > MOST_EVENT_BYTES:
-            raise HistoryError(self._line, f"the event exceeds {MOST_EVENT_BYTES >> 20} MB")
+        if len(token) > MAX_EVENT_BYTES:
+            raise HistoryError(self._line, f"the event exceeds {MAX_EVENT_BYTES >> 20} MB")
         self._atoms.line = self._line
         return [*map(self._atoms.__getitem__, token[1:-1].replace(",", " ").split())]
 
@@ -267,7 +264,7 @@ class _Reader:
             raise HistoryError(line, f"{token!r} is not EDN")
         value = self._one(depth)
         if token == "#_":
-            return _NOTHING
+            return _NO_VALUE
         if token[1] == ":" and isinstance(value, dict):
             return {_qualified(token.lstrip("#:"), name): each for name, each in value.items()}
         return KeyAndValue(value) if _is_tuple(token, value) else value
@@ -275,7 +272,7 @@ class _Reader:
     def _string(self, token: str) -> str:
         line = self._line
         self._line += token.count("\n")
-        if len(token) <= LONGEST_ODD and not _STRING.fullmatch(token):
+        if len(token) <= MAX_INVALID_TOKEN and not _STRING.fullmatch(token):
             raise HistoryError(line, f"{token!r} is not EDN")
         if "\\" not in token:
             return token[1:-1]
@@ -284,7 +281,7 @@ class _Reader:
             if match[1]:
                 return chr(int(match[1], 16))
             if match[2] not in _ESCAPES:
-                raise HistoryError(line, f"\\{match[2]} in a string")
+                raise HistoryError(line, f"invalid escape \\{match[2]} in a string")
             return _ESCAPES[match[2]]
 
         text = re.sub(r"\\(?:u([0-9a-fA-F]{4})|(.))", unescaped, token[1:-1], flags=re.DOTALL)
@@ -297,7 +294,7 @@ class _Reader:
             return _CHARACTERS[name]
         if len(name) == 1:
             return name
-        raise HistoryError(self._line, f"a character \\{_short(name)} that EDN does not have")
+        raise HistoryError(self._line, f"\\{_short(name)} is not an EDN character")
 
     def _join_surrogates(self, text: str) -> str:
         """Combines escaped UTF-16 surrogate pairs, and rejects unpaired surrogates."""
@@ -311,13 +308,13 @@ class _Reader:
 
 def _map(items: Sequence[Any], line: int) -> dict[Any, Any]:
     if len(items) % 2:
-        raise HistoryError(line, "a map with a key that has no value")
+        raise HistoryError(line, "a map key has no value")
     try:
         result = dict(zip(items[::2], items[1::2], strict=True))
     except TypeError:
         result = dict(zip(map(_hashable, items[::2]), items[1::2], strict=True))
     if 2 * len(result) != len(items):
-        raise HistoryError(line, "a map that has the same key twice")
+        raise HistoryError(line, "a map has a duplicate key")
     return result
 
 

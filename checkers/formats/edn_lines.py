@@ -13,21 +13,21 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.formats.edn import KeyAndValue, elements_of, read_all
+from raftstorm.checkers.formats.edn import KeyAndValue, read_all, read_elements
 from raftstorm.checkers.formats.edn_values import as_json
-from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES, decoded, reject_large
+from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf8, reject_large
 from raftstorm.checkers.formats.json_objects import parse_objects
-from raftstorm.checkers.formats.records import Line, line_of
+from raftstorm.checkers.formats.records import Record, to_record
 
 MIN_TRANSCODED_BYTES: Final = 1 << 23
 """Below this size, loading the compiled loop costs more than it saves."""
 _FIRST_LINE: Final = re.compile(rb"(\[?)[{#][^\n]*\}\r?\n")
 
 
-def edn_records(data: bytes, json_lines: bytes | None, needed: Sequence[str]) -> list[Line]:
+def edn_records(data: bytes, json_lines: bytes | None, required: Sequence[str]) -> list[Record]:
     """Raises HistoryError. `json_lines` is the result of `transcode_large`."""
-    elements = elements_of(decoded(data)) if json_lines is None else parse_objects(json_lines)
-    return [line_of(line, element, needed) for line, element in elements]
+    elements = read_elements(decode_utf8(data)) if json_lines is None else parse_objects(json_lines)
+    return [to_record(line, element, required) for line, element in elements]
 
 
 def transcode_large(data: bytes) -> bytes | None:
@@ -46,7 +46,7 @@ def transcode_large(data: bytes) -> bytes | None:
     pieces: list[bytes | memoryview] = []
     written = 0
     while begin < end:
-        begin, size = transcode_lines(source, begin, end, target[written:], MOST_EVENT_BYTES)
+        begin, size = transcode_lines(source, begin, end, target[written:], MAX_EVENT_BYTES)
         pieces.append(target[written : written + size].data)
         written += size
         if begin < end:

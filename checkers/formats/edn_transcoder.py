@@ -22,7 +22,7 @@ CLASSES[[byte for byte in range(128) if chr(byte).isalnum() or chr(byte) in ":-_
 NIL, NIL_KEYWORD, TRUE, FALSE = (int.from_bytes(word) for word in (b"nil", b":nil", b"true", b"false"))
 _to_int64: Any = np.int64
 NULL: Final = tuple(b"null")
-MOST_NESTED: Final = 30
+MAX_DEPTH: Final = 30
 
 
 @compiled
@@ -30,7 +30,7 @@ def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_by
     """Transcodes lines up to the first unsupported one. Returns that line's offset and the number of bytes written.
 
     `target` must be more than twice as long as the input."""
-    brackets, items = np.zeros(MOST_NESTED + 1, np.int64), np.zeros(MOST_NESTED + 1, np.int64)
+    brackets, items = np.zeros(MAX_DEPTH + 1, np.int64), np.zeros(MAX_DEPTH + 1, np.int64)
     depth, size, line, line_size = 0, 0, at, 0
     while at < end:
         byte = source[at]
@@ -60,7 +60,7 @@ def transcode_lines(source: Bytes, at: int, end: int, target: Bytes, max_line_by
         items[depth] += 1
         first, length, word, digits = size, 1, _to_int64(byte), int(ZERO <= byte <= NINE)
         target[size] = QUOTE if byte == COLON else byte
-        if kind == OPEN and depth < MOST_NESTED:
+        if kind == OPEN and depth < MAX_DEPTH:
             depth += 1
             brackets[depth], items[depth] = byte, 0
         elif byte == QUOTE:

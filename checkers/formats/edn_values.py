@@ -17,7 +17,7 @@ import msgspec
 from raftstorm.checkers.formats.edn import HashedMap, Keyword
 from raftstorm.checkers.history import HistoryError
 
-NIL_NAMED: Final = Keyword("nil")
+NIL_KEYWORD: Final = Keyword("nil")
 _PLAIN: Final = frozenset({type(None), bool, int, float, str})
 
 
@@ -29,19 +29,19 @@ def as_json(line: int, value: Any) -> Any:
     if kind is list:
         return [as_json(line, each) for each in value]
     if isinstance(value, str):
-        return None if kind is Keyword and value == NIL_NAMED else str(value)
+        return None if kind is Keyword and value == NIL_KEYWORD else str(value)
     if isinstance(value, list | tuple):
         return [as_json(line, each) for each in value]
     if isinstance(value, dict | HashedMap):
         return _object(line, dict(value))
-    assert isinstance(value, frozenset), f"{value!r} is not what the EDN reader makes"
+    assert isinstance(value, frozenset), f"{value!r} is not an EDN value"
     return sorted((as_json(line, each) for each in value), key=as_text)
 
 
 def _object(line: int, value: dict[Any, Any]) -> dict[str, Any]:
     result = {name_of(line, name): as_json(line, member) for name, member in value.items()}
     if len(result) != len(value):
-        raise HistoryError(line, "a map with two keys that are the same in JSON")
+        raise HistoryError(line, "two keys of a map are equal in JSON")
     return result
 
 

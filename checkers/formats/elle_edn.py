@@ -15,10 +15,10 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
-from raftstorm.checkers.formats.micro_operations import OF_ELLE, TRANSACTION, is_transaction, whole
-from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.micro_operations import ELLE_STEPS, TRANSACTION, expand_reads, is_transaction
+from raftstorm.checkers.formats.normalize import ReadOptions, build_history
 from raftstorm.checkers.formats.process_numbers import has_processes
-from raftstorm.checkers.formats.records import Line, in_order, shown
+from raftstorm.checkers.formats.records import Record, short_repr, sort_by_index
 from raftstorm.checkers.history import History, HistoryError
 
 
@@ -26,30 +26,30 @@ def read_elle_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
     return elle_history(edn_records(data, transcode_large(data), ("type",)), **options)
 
 
-def elle_history(records: Sequence[Line], **options: Unpack[ReadOptions]) -> History:
+def elle_history(records: Sequence[Record], **options: Unpack[ReadOptions]) -> History:
     if options.get("keyed"):
         raise HistoryError(1, "Elle's transactions are never [key value] pairs: omit --keyed")
     options["keyed"] = False
-    records = [*map(_transaction, in_order(records))]
+    records = [*map(_transaction, sort_by_index(records))]
     if not any(record.type == "invoke" and record.process != NEMESIS for record in records):
         records = [*_with_invocations(records)]
-    return history_of(records, **options)
+    return build_history(records, **options)
 
 
-def _transaction(record: Line) -> Line:
+def _transaction(record: Record) -> Record:
     if record.process == NEMESIS:
         return record if record.f is not None else msgspec.structs.replace(record, f=NEMESIS)
     value = record.value
     if value is not None:
-        if value not in ([], ()) and not is_transaction(value, OF_ELLE):
-            raise HistoryError(record.line, f"{shown(value)} is not a list of [:append k v], [:r k v] or [:w k v]")
-        value = whole(value)
+        if value not in ([], ()) and not is_transaction(value, ELLE_STEPS):
+            raise HistoryError(record.line, f"{short_repr(value)} is not a list of [:append k v], [:r k v] or [:w k v]")
+        value = expand_reads(value)
     return msgspec.structs.replace(record, f=TRANSACTION, value=value)
 
 
-def _with_invocations(completions: Sequence[Line]) -> Iterator[Line]:
+def _with_invocations(completions: Sequence[Record]) -> Iterator[Record]:
     named = has_processes(completions)
-    pending: dict[str, deque[Line]] = {}
+    pending: dict[str, deque[Record]] = {}
     for at, record in enumerate(completions):
         if record.process != NEMESIS:
             record.process = record.process if named else at
@@ -63,7 +63,7 @@ def _with_invocations(completions: Sequence[Line]) -> Iterator[Line]:
             yield _invocation(queue.popleft(), record.time)
 
 
-def _invocation(completion: Line, time: Any) -> Line:
+def _invocation(completion: Record, time: Any) -> Record:
     value = completion.value
     request = None if value is None else [[*step[:2], None] if step[0] == "r" else step for step in value]
-    return Line(completion.line, completion.process, "invoke", TRANSACTION, request, completion.key, time=time)
+    return Record(completion.line, completion.process, "invoke", TRANSACTION, request, completion.key, time=time)

@@ -23,11 +23,11 @@ import msgspec
 from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.conditions import without_conditions
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.formats.edn import MOST_NESTED, Keyword
+from raftstorm.checkers.formats.edn import MAX_DEPTH, Keyword
 from raftstorm.checkers.history import History, HistoryError
 
 REGISTER: Final = frozenset(("read", "write", "cas", "get", "put"))
-NOTHING: Final = Keyword("nil")
+NIL_KEYWORD: Final = Keyword("nil")
 IMPOSSIBLE: Final = Keyword("saw-what-it-expected")
 _NAME_CHARACTERS: Final = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.")
 
@@ -67,12 +67,12 @@ def _line(history: History, event: Event, keyed: bool, mismatched: bool) -> byte
 
 def _with_bare_nil(value: Any) -> Any:
     """Undoes the spelling :nil, which would settle a question that the original file left open."""
-    return [*map(_with_bare_nil, value)] if isinstance(value, list) else None if value is NOTHING else value
+    return [*map(_with_bare_nil, value)] if isinstance(value, list) else None if value is NIL_KEYWORD else value
 
 
 def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
     nemesis = event.process == NEMESIS
-    f, value = ("read", _seen(event)) if mismatched or _mismatched(event) else (event.f, _value(event))
+    f, value = ("read", _observed_value(event)) if mismatched or _mismatched(event) else (event.f, _value(event))
     fields: dict[str, Any] = {
         "process": Keyword(NEMESIS) if nemesis else event.process,
         "type": Keyword(EventType.INFO if nemesis else event.type),
@@ -97,7 +97,7 @@ def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
     return fields
 
 
-def _seen(event: Event) -> Any:
+def _observed_value(event: Event) -> Any:
     if event.type is EventType.INVOKE:
         return None
     same = (
@@ -119,7 +119,7 @@ def _value(event: Event) -> Any:
 
 
 def _explicit_nil(value: Any) -> Any:
-    return NOTHING if value is None else value
+    return NIL_KEYWORD if value is None else value
 
 
 def _micro_operation(value: Any, type_: EventType) -> Any:
@@ -138,8 +138,8 @@ def _name(text: str) -> str:
 
 def edn(value: Any, depth: int = 0) -> str:
     """Formats a JSON value, which may contain keywords, as EDN. Raises TypeError for other values."""
-    if depth > MOST_NESTED:
-        raise TypeError(f"brackets are nested more than {MOST_NESTED} deep")
+    if depth > MAX_DEPTH:
+        raise TypeError(f"brackets are nested more than {MAX_DEPTH} deep")
     if value is None or isinstance(value, bool):
         return {None: "nil", True: "true", False: "false"}[value]
     if isinstance(value, Keyword):

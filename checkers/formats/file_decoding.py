@@ -15,13 +15,13 @@ from typing import Final
 
 from raftstorm.checkers.history import HistoryError
 
-MOST_BYTES: Final = 1 << 30
+MAX_BYTES: Final = 1 << 30
 """The limit for a decompressed history.jsonl: about three million operations."""
-MOST_TEXT_BYTES: Final = 1 << 29
+MAX_TEXT_BYTES: Final = 1 << 29
 """The limit for other formats, which need ten times their size in memory."""
-MOST_EVENT_BYTES: Final = 1 << 24
+MAX_EVENT_BYTES: Final = 1 << 24
 """The limit for one event: twice the size of a read of a million elements."""
-_PIECE: Final = 1 << 20
+_CHUNK_BYTES: Final = 1 << 20
 _GZIP: Final = b"\x1f\x8b"
 _JEPSEN: Final = b"JEPSEN\0"
 _MARKS: Final = (
@@ -40,11 +40,11 @@ _COLOR: Final = re.compile(rb"\x1b\[[0-9;]*m")
 _BINARY_FILE: Final = "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
 
 
-def opened(data: bytes) -> bytes:
+def to_utf8(data: bytes) -> bytes:
     """Returns the content as UTF-8. Raises HistoryError if it is too large, corrupt, or in Jepsen's binary format."""
     if data.startswith(_GZIP):
         data = _decompress(data)
-    if len(data) > MOST_BYTES:
+    if len(data) > MAX_BYTES:
         raise _too_large("the file")
     if data.startswith(_JEPSEN):
         raise HistoryError(1, _BINARY_FILE)
@@ -64,17 +64,17 @@ def strip_ci_prefixes(data: bytes) -> bytes:
 
 
 def reject_large(data: bytes) -> None:
-    if len(data) > MOST_TEXT_BYTES:
-        raise HistoryError(1, f"the file exceeds {MOST_TEXT_BYTES >> 20} MB, the limit for all except history.jsonl")
+    if len(data) > MAX_TEXT_BYTES:
+        raise HistoryError(1, f"the file exceeds {MAX_TEXT_BYTES >> 20} MB, the limit for all except history.jsonl")
 
 
 def _decompress(data: bytes) -> bytes:
     unpacked = io.BytesIO()
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(data)) as packed:
-            while piece := packed.read(_PIECE):
+            while piece := packed.read(_CHUNK_BYTES):
                 unpacked.write(piece)
-                if unpacked.tell() > MOST_BYTES:
+                if unpacked.report_progress() > MAX_BYTES:
                     raise _too_large("the decompressed file")
     except (EOFError, OSError, zlib.error):
         raise HistoryError(1, "the gzip data is corrupt or truncated") from None
@@ -82,7 +82,7 @@ def _decompress(data: bytes) -> bytes:
 
 
 def _too_large(subject: str) -> HistoryError:
-    return HistoryError(1, f"{subject} exceeds the limit of {MOST_BYTES >> 30} GiB")
+    return HistoryError(1, f"{subject} exceeds the limit of {MAX_BYTES >> 30} GiB")
 
 
 def _encoding(data: bytes) -> str | None:
@@ -94,8 +94,8 @@ def _encoding(data: bytes) -> str | None:
     return "utf-16-le" if zeros == (False, True) * 2 else "utf-16-be" if zeros == (True, False) * 2 else None
 
 
-def decoded(data: bytes) -> str:
-    """Raises HistoryError, with the line, if it is empty, not text, or too large."""
+def decode_utf8(data: bytes) -> str:
+    """Decodes UTF-8. Raises HistoryError if the data is empty, not text, or too large."""
     reject_large(data)
     try:
         text = data.decode("utf-8-sig")

@@ -19,8 +19,8 @@ from raftstorm.checkers.formats.records import (
     NATIVE_FIELDS,
     RESPONSE_FIELDS,
     SUCCESS_FIELDS,
-    Line,
-    shown,
+    Record,
+    short_repr,
     unused_fields,
     unused_fields_remark,
 )
@@ -37,14 +37,14 @@ RETURNING: Final = frozenset((*READS, FINAL_READ, "dequeue", "drain", "pop", "ge
 """The operations that take no argument and return a value."""
 
 
-class Builder:
+class HistoryBuilder:
     def __init__(self, *, verbatim: bool = False) -> None:
         self._verbatim = verbatim
         self._open: dict[int | str, Event] = {}
         self._keys: dict[str, Any] = {}
         self._extra_fields: set[Any] = set()
 
-    def history(self, records: Sequence[Line]) -> History:
+    def history(self, records: Sequence[Record]) -> History:
         """Raises HistoryError for an invalid or unpaired event, and if there are no operations."""
         lines = [record.line for record in records]
         if all(record.process == NEMESIS for record in records):
@@ -58,13 +58,13 @@ class Builder:
         history = History(events, lines=lines, timed=timed, remark=unused_fields_remark(self._extra_fields))
         return history if recorded == sorted(recorded) else note_backward_times(history, recorded)
 
-    def _event(self, index: int, record: Line, time: int) -> Event:
+    def _event(self, index: int, record: Record, time: int) -> Event:
         line, process, f = record.line, record.process, record.f
         type_ = TYPES.get(record.type) if isinstance(record.type, str) else None
         if type_ is None:
-            raise HistoryError(line, f"type {shown(record.type)} is not one of {', '.join(TYPES)}")
+            raise HistoryError(line, f"type {short_repr(record.type)} is not one of {', '.join(TYPES)}")
         if not isinstance(f, str):
-            raise HistoryError(line, f"'f' must be the name of an operation, not {shown(f)}")
+            raise HistoryError(line, f"'f' must be the name of an operation, not {short_repr(f)}")
         invoke = self._open.pop(process, None)
         event = Event(
             index=index,
@@ -124,7 +124,7 @@ class Builder:
             fields["value"] = _response(line, extra, invoke.value, event)
         return fields
 
-    def _reject_missing_values(self, events: Sequence[Event], records: Sequence[Line]) -> None:
+    def _reject_missing_values(self, events: Sequence[Event], records: Sequence[Record]) -> None:
         """If no read or no write has a value, it is probably in a field that was not recognized."""
         for functions, type_ in ((RETURNING, EventType.OK), (("write", "put", "add"), EventType.INVOKE)):
             if self._verbatim or any(event.f in functions and event.value is not None for event in events):
@@ -155,7 +155,7 @@ def _response(line: int, extra: dict[Any, Any], argument: Any, completion: Event
     return next(iter(responses.values()), completion.value)
 
 
-def _recorded_times(records: Sequence[Line]) -> list[int]:
+def _recorded_times(records: Sequence[Record]) -> list[int]:
     """Returns each record's time in nanoseconds. A record without one gets that of the record before it."""
     stamped = [record for record in records if record.time is not None]
     times = to_nanoseconds([record.time for record in stamped], [record.line for record in stamped])

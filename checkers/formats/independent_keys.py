@@ -21,16 +21,16 @@ import msgspec
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.formats.edn import KeyAndValue
 from raftstorm.checkers.formats.micro_operations import is_transaction
-from raftstorm.checkers.formats.records import Line, in_order, shown
+from raftstorm.checkers.formats.records import Record, short_repr, sort_by_index
 from raftstorm.checkers.history import HistoryError
 
-INVOKED_WITH_NOTHING: Final = frozenset(
+WITHOUT_ARGUMENT: Final = frozenset(
     ("read", "final-read", "get", "dequeue", "drain", "pop", "acquire", "release", "generate")
 )
-HOW_TO_SAY: Final = "pass --keyed or --no-keys to specify whether values are [key value]"
+KEYED_HINT: Final = "pass --keyed or --no-keys to specify whether values are [key value]"
 
 
-def with_keys(records: Sequence[Line], keyed: bool | None = None) -> Sequence[Line]:
+def extract_keys(records: Sequence[Record], keyed: bool | None = None) -> Sequence[Record]:
     """Separates keys from values. If `keyed` is None it is inferred. Raises HistoryError if that is ambiguous, or if
     only some values are pairs.
     """
@@ -42,20 +42,20 @@ def with_keys(records: Sequence[Line], keyed: bool | None = None) -> Sequence[Li
         raise HistoryError(own.line, "the event already has a 'key' field: omit --keyed")
     if keyed is None:
         if any(map(_is_marked_pair, records)):
-            return [*_split_pairs(in_order(records), only_marked=True)]
+            return [*_split_pairs(sort_by_index(records), only_marked=True)]
         if not are_keyed(records):
             return records
-    return [*_split_pairs(in_order(records))]
+    return [*_split_pairs(sort_by_index(records))]
 
 
-def _keys_in_maps(records: Sequence[Line], keyed: bool | None) -> bool:
+def _keys_in_maps(records: Sequence[Record], keyed: bool | None) -> bool:
     """Returns True if all arguments have the form {:key k, :value v}, and reads take one too."""
     read = bool(keyed)
     for record in records:
         if record.type == "invoke" and record.process != NEMESIS:
             if record.key is not None or not _is_keyed_map(record.value):
                 return False
-            read = read or record.f in INVOKED_WITH_NOTHING
+            read = read or record.f in WITHOUT_ARGUMENT
     return read
 
 
@@ -63,20 +63,20 @@ def _is_keyed_map(value: Any) -> bool:
     return isinstance(value, dict) and "key" in value and value.keys() <= {"key", "value"}
 
 
-def _split_map(record: Line) -> Line:
+def _split_map(record: Record) -> Record:
     if record.process == NEMESIS or not _is_keyed_map(record.value):
         return record
     return msgspec.structs.replace(record, key=record.value["key"], value=record.value.get("value"))
 
 
-def are_keyed(records: Sequence[Line]) -> bool:
+def are_keyed(records: Sequence[Record]) -> bool:
     """Infers whether values are pairs. Raises HistoryError if that is ambiguous."""
     invoked = [record for record in records if record.type == "invoke" and record.process != NEMESIS]
     if not any(_is_pair(record.value) for record in invoked):
         return False
     if any(record.pair_key is False or record.key is not None for record in invoked):
         return False
-    if any(map(speaks_for_keys, invoked)):
+    if any(map(implies_keys, invoked)):
         return True
     if any(record.value is None for record in invoked):
         return False
@@ -84,9 +84,9 @@ def are_keyed(records: Sequence[Line]) -> bool:
     return _infer_from_cas([record for record in invoked if id(record) not in failed])
 
 
-def _infer_from_cas(effective: Sequence[Line]) -> bool:
+def _infer_from_cas(effective: Sequence[Record]) -> bool:
     """Infers keys from compare-and-sets when every invocation has an argument. Raises HistoryError if it cannot."""
-    changes = [record for record in effective if record.f not in INVOKED_WITH_NOTHING]
+    changes = [record for record in effective if record.f not in WITHOUT_ARGUMENT]
     if not all(_is_pair(record.value) for record in changes or effective):
         return False
     swaps = [record for record in changes if record.f == "cas"]
@@ -97,33 +97,33 @@ def _infer_from_cas(effective: Sequence[Line]) -> bool:
     are_keys = begins <= {repr(record.value[0]) for record in writes}
     are_values = begins <= {repr(record.value) for record in writes} | {repr(record.value[1]) for record in swaps}
     if len(changes) < len(effective) or (swaps and are_keys == are_values):
-        raise HistoryError(effective[0].line, f"{shown(effective[0].value)} is ambiguous: {HOW_TO_SAY}")
+        raise HistoryError(effective[0].line, f"{short_repr(effective[0].value)} is ambiguous: {KEYED_HINT}")
     return bool(swaps) and are_keys
 
 
 def may_hold_key(swap: Any) -> bool:
     """Returns True if a compare-and-set's value could be [key [old new]]."""
-    return _is_pair(swap) and _is_two(swap[1])
+    return _is_pair(swap) and _has_two_items(swap[1])
 
 
-def speaks_for_keys(record: Line | Event) -> bool:
+def implies_keys(record: Record | Event) -> bool:
     """Returns True for an invocation that makes sense only with keys."""
     value = record.value
     if not _is_pair(value):
         return False
-    return (record.f in INVOKED_WITH_NOTHING and _is_nothing(value[1])) or is_transaction(value[1])
+    return (record.f in WITHOUT_ARGUMENT and _is_nil(value[1])) or is_transaction(value[1])
 
 
-def _is_nothing(value: Any) -> bool:
+def _is_nil(value: Any) -> bool:
     """Returns True for nil, or a list of nils such as an empty [version value]."""
     return value is None or (isinstance(value, list) and bool(value) and all(each is None for each in value))
 
 
-def _failed(records: Sequence[Line]) -> set[int]:
+def _failed(records: Sequence[Record]) -> set[int]:
     """Returns the ids of the invocations that failed."""
     found: set[int] = set()
-    invocation: dict[str, Line] = {}
-    for record in in_order(records):
+    invocation: dict[str, Record] = {}
+    for record in sort_by_index(records):
         process = repr(record.process)
         if record.type == "invoke":
             invocation[process] = record
@@ -132,10 +132,10 @@ def _failed(records: Sequence[Line]) -> set[int]:
     return found
 
 
-def _split_pairs(records: Sequence[Line], *, only_marked: bool = False) -> Iterator[Line]:
+def _split_pairs(records: Sequence[Record], *, only_marked: bool = False) -> Iterator[Record]:
     """Splits each pair. With `only_marked`, unmarked values have no key."""
     keys: dict[int | str, Any] = {}
-    unpaired: dict[int | str, Line] = {}
+    unpaired: dict[int | str, Record] = {}
     for record in records:
         if record.process == NEMESIS:
             yield record
@@ -156,8 +156,8 @@ def _split_pairs(records: Sequence[Line], *, only_marked: bool = False) -> Itera
 
 
 def _split_pair(
-    record: Line, keys: dict[int | str, Any], process: int | str, paired: bool, *, only_marked: bool
-) -> Line:
+    record: Record, keys: dict[int | str, Any], process: int | str, paired: bool, *, only_marked: bool
+) -> Record:
     """Splits one record, taking the key from its invocation if necessary."""
     if process not in keys and not (paired and record.type == "ok"):
         return record
@@ -170,11 +170,13 @@ def _split_pair(
     return msgspec.structs.replace(record, key=keys[process], value=None)
 
 
-def _no_pair(record: Line) -> HistoryError:
-    return HistoryError(record.line, f"{shown(record.value)} is not a [key value] pair like the others: {HOW_TO_SAY}")
+def _no_pair(record: Record) -> HistoryError:
+    return HistoryError(
+        record.line, f"{short_repr(record.value)} is not a [key value] pair like the others: {KEYED_HINT}"
+    )
 
 
-def _is_marked_pair(record: Line) -> bool:
+def _is_marked_pair(record: Record) -> bool:
     if isinstance(record.value, KeyAndValue):
         return True
     marker = record.pair_key
@@ -183,8 +185,8 @@ def _is_marked_pair(record: Line) -> bool:
 
 def _is_pair(value: Any) -> bool:
     """A key may be anything except nil: a value that begins with nil has a version that is not known yet."""
-    return _is_two(value) and value[0] is not None
+    return _has_two_items(value) and value[0] is not None
 
 
-def _is_two(value: Any) -> bool:
+def _has_two_items(value: Any) -> bool:
     return isinstance(value, list) and len(value) == 2

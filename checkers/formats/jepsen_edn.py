@@ -8,7 +8,7 @@ from typing import Final, Unpack
 
 from raftstorm.checkers.formats.edn_lines import edn_records, transcode_large
 from raftstorm.checkers.formats.history_builder import READ_MODES
-from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.normalize import ReadOptions, build_history
 from raftstorm.checkers.formats.raftstorm import decode_standard_lines
 from raftstorm.checkers.history import History
 
@@ -19,7 +19,7 @@ def read_jepsen_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
     return read_edn_events(data, ("type", "f"), **options)
 
 
-def read_edn_events(data: bytes, needed: Sequence[str], **options: Unpack[ReadOptions]) -> History:
+def read_edn_events(data: bytes, required: Sequence[str], **options: Unpack[ReadOptions]) -> History:
     """Raises HistoryError. A file that spells null as :nil, as export.py does, declares it to be a value."""
     if options.get("nil_reads_say_nothing") is None and _EXPLICIT_NIL.search(data):
         options["nil_reads_say_nothing"] = False
@@ -28,4 +28,4 @@ def read_edn_events(data: bytes, needed: Sequence[str], **options: Unpack[ReadOp
         history = decode_standard_lines(json_lines, **options)
         if history is not None and READ_MODES.issuperset(history.read_modes):
             return history
-    return history_of(edn_records(data, json_lines, needed), **options)
+    return build_history(edn_records(data, json_lines, required), **options)

@@ -9,9 +9,9 @@ from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.elle_edn import elle_history
 from raftstorm.checkers.formats.file_decoding import reject_large
 from raftstorm.checkers.formats.json_objects import parse_objects
-from raftstorm.checkers.formats.micro_operations import OF_ELLE, is_transaction
-from raftstorm.checkers.formats.normalize import ReadOptions, history_of
-from raftstorm.checkers.formats.records import Line, line_of
+from raftstorm.checkers.formats.micro_operations import ELLE_STEPS, is_transaction
+from raftstorm.checkers.formats.normalize import ReadOptions, build_history
+from raftstorm.checkers.formats.records import Record, to_record
 from raftstorm.checkers.history import History
 
 
@@ -19,24 +19,24 @@ def read_jepsen_json(data: bytes, **options: Unpack[ReadOptions]) -> History:
     return history_from_json(json_records(data), **options)
 
 
-def json_records(data: bytes) -> list[Line]:
+def json_records(data: bytes) -> list[Record]:
     reject_large(data)
-    records = [line_of(line, event, ("type",)) for line, event in parse_objects(data)]
+    records = [to_record(line, event, ("type",)) for line, event in parse_objects(data)]
     for record in records:
         if type(record.process) is not int or type(record.index) is float or ":" in f"{record.type}{record.f}":
             _clean(record)
     return records
 
 
-def history_from_json(records: Sequence[Line], **options: Unpack[ReadOptions]) -> History:
+def history_from_json(records: Sequence[Record], **options: Unpack[ReadOptions]) -> History:
     first = next((record for record in records if record.process != NEMESIS), None)
-    completions_only = first is not None and first.type != "invoke" and is_transaction(first.value, OF_ELLE)
+    completions_only = first is not None and first.type != "invoke" and is_transaction(first.value, ELLE_STEPS)
     if completions_only and options.get("of_elle", True):
         return elle_history(records, **options)
-    return history_of(records, **options)
+    return build_history(records, **options)
 
 
-def _clean(record: Line) -> None:
+def _clean(record: Record) -> None:
     """Strips the colons of keywords, and restores integers that a data frame wrote as 3.0."""
     for name in ("process", "type", "f", "index"):
         value = getattr(record, name)

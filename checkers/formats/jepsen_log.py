@@ -21,9 +21,9 @@ from typing import Any, Final, Unpack
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.edn import read_all
-from raftstorm.checkers.formats.file_decoding import decoded
-from raftstorm.checkers.formats.normalize import ReadOptions, history_of
-from raftstorm.checkers.formats.records import Line, shown
+from raftstorm.checkers.formats.file_decoding import decode_utf8
+from raftstorm.checkers.formats.normalize import ReadOptions, build_history
+from raftstorm.checkers.formats.records import Record, short_repr
 from raftstorm.checkers.history import History, HistoryError
 
 _LOGGER: Final = re.compile(r"\bjepsen\.(?:util|print|core)(?: -|:)?\s+(?=[0-9]|:nemesis)")
@@ -33,16 +33,16 @@ _REST: Final = re.compile(
 )
 _COMPLETE: Final = re.compile(r"""(?:[])}"]|\snil)$""")
 """Matches a value that cannot be truncated. A final 4, by contrast, may be the start of 42."""
-FORM: Final = "PROCESS :TYPE :F VALUE"
+LINE_FORMAT: Final = "PROCESS :TYPE :F VALUE"
 
 
-def logged(text: str) -> bool:
+def is_jepsen_log(text: str) -> bool:
     """Returns True if the text starts like history.txt or contains a logged operation."""
     return _EVENT.match(text.lstrip()) is not None or next(_log_events(text.split("\n")), None) is not None
 
 
 def read_jepsen_log(data: bytes, **options: Unpack[ReadOptions]) -> History:
-    lines = decoded(data).split("\n")
+    lines = decode_utf8(data).split("\n")
     found = [
         *(
             _log_events(lines)
@@ -51,14 +51,14 @@ def read_jepsen_log(data: bytes, **options: Unpack[ReadOptions]) -> History:
         )
     ]
     if not found:
-        raise HistoryError(1, f"no line of the form 'INFO  jepsen.util - {FORM}'")
+        raise HistoryError(1, f"no line of the form 'INFO  jepsen.util - {LINE_FORMAT}'")
     for number in range(found[0][0], found[-1][0]):
         if "Running test" in lines[number] and "jepsen.core" in lines[number]:
             raise HistoryError(number + 1, "a second test starts here: check each test's part of the log separately")
     events = [_event(number, rest) for number, rest in found]
     if found[-1][0] == len(lines) and not _COMPLETE.search(found[-1][1]):
         raise HistoryError(len(lines), "the last line may be truncated: add a newline if it is complete")
-    return history_of(events, **options)
+    return build_history(events, **options)
 
 
 def _log_events(lines: list[str]) -> Iterator[tuple[int, str]]:
@@ -88,19 +88,19 @@ def _history_txt_events(lines: list[str]) -> Iterator[tuple[int, str]]:
             yield number, line.strip()
             error = line.count("\t") > 3
         elif line.strip() and not error:
-            raise HistoryError(number, f"{shown(line)} is not '{FORM}'")
+            raise HistoryError(number, f"{short_repr(line)} is not '{LINE_FORMAT}'")
 
 
-def _event(number: int, rest: str) -> Line:
+def _event(number: int, rest: str) -> Record:
     match = _REST.fullmatch(rest)
     if match is None:
-        raise HistoryError(number, f"{shown(rest)} is not '{FORM}'")
+        raise HistoryError(number, f"{short_repr(rest)} is not '{LINE_FORMAT}'")
     process, type_, f, value, error = match.groups()
     if process == ":nemesis":
-        return Line(number, NEMESIS, type_, f, value, error=error)
+        return Record(number, NEMESIS, type_, f, value, error=error)
     if type_ == "info":  # the value repeats the argument, or is the error in old logs
-        return Line(number, int(process), type_, f, error=error or value.removeprefix(":"))
-    return Line(number, int(process), type_, f, _value(number, value), error=error)
+        return Record(number, int(process), type_, f, error=error or value.removeprefix(":"))
+    return Record(number, int(process), type_, f, _value(number, value), error=error)
 
 
 def _value(number: int, text: str) -> Any:
@@ -109,5 +109,5 @@ def _value(number: int, text: str) -> Any:
     except HistoryError as error:
         raise HistoryError(number, error.why) from None
     if len(values) != 1:
-        raise HistoryError(number, f"{shown(text)} is not one value")
+        raise HistoryError(number, f"{short_repr(text)} is not one value")
     return values[0]

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.formats.edn import MOST_NESTED
-from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES, decoded
-from raftstorm.checkers.formats.records import shown
+from raftstorm.checkers.formats.edn import MAX_DEPTH
+from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf8
+from raftstorm.checkers.formats.records import short_repr
 from raftstorm.checkers.history import HistoryError
 
 _SEPARATOR: Final = re.compile(r"[\s,]*")
@@ -34,13 +34,13 @@ def parse_objects(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
         if text.isspace():
             continue
         try:
-            value = _decode(text) if len(text) <= MOST_EVENT_BYTES and not text.startswith(b"[") else None
+            value = _decode(text) if len(text) <= MAX_EVENT_BYTES and not text.startswith(b"[") else None
         except (ValueError, RecursionError):
             value = None
         if not isinstance(value, dict):
-            yield from islice(_parse_any_layout(decoded(data)), parsed, None)
+            yield from islice(_parse_any_layout(decode_utf8(data)), parsed, None)
             return
-        if len(text) > 2 * MOST_NESTED:
+        if len(text) > 2 * MAX_DEPTH:
             reject_deep(line, value)
         parsed += 1
         yield line, value
@@ -78,20 +78,20 @@ def _parse_object(text: str, at: int, line: int) -> tuple[dict[str, Any], int]:
     except json.JSONDecodeError as error:
         raise HistoryError(text.count("\n", 0, error.pos) + 1, f"not JSON: {error.msg}") from None
     except RecursionError:
-        raise HistoryError(line, f"brackets are nested more than {MOST_NESTED} deep") from None
+        raise HistoryError(line, f"brackets are nested more than {MAX_DEPTH} deep") from None
     except ValueError as error:
         raise HistoryError(line, f"not JSON: {error}") from None
     if not isinstance(value, dict):
-        raise HistoryError(line, f"{shown(value)} is not an event")
-    if text.count("[", at, end) + text.count("{", at, end) > MOST_NESTED:
+        raise HistoryError(line, f"{short_repr(value)} is not an event")
+    if text.count("[", at, end) + text.count("{", at, end) > MAX_DEPTH:
         reject_deep(line, value)
     return value, end
 
 
 def reject_deep(line: int, value: list[Any] | dict[str, Any], depth: int = 0) -> None:
     """Raises HistoryError if a value is nested deeply enough to overflow the stack of later steps."""
-    if depth == MOST_NESTED:
-        raise HistoryError(line, f"brackets are nested more than {MOST_NESTED} deep")
+    if depth == MAX_DEPTH:
+        raise HistoryError(line, f"brackets are nested more than {MAX_DEPTH} deep")
     for item in value.values() if isinstance(value, dict) else value:
         if isinstance(item, list | dict):
             reject_deep(line, item, depth + 1)
@@ -99,7 +99,7 @@ def reject_deep(line: int, value: list[Any] | dict[str, Any], depth: int = 0) ->
 
 def _reject_long(text: str, at: int, line: int, field: str) -> None:
     """Rejects a huge object before parsing it. Records share their fields, so the next one's must follow soon."""
-    if len(text) - at > 2 * MOST_EVENT_BYTES:
-        own = max(at, text.find(field, at, at + MOST_EVENT_BYTES))
-        if text.find(field, own + 1, at + 2 * MOST_EVENT_BYTES) < 0:
-            raise HistoryError(line, f"the event exceeds {MOST_EVENT_BYTES >> 20} MB")
+    if len(text) - at > 2 * MAX_EVENT_BYTES:
+        own = max(at, text.find(field, at, at + MAX_EVENT_BYTES))
+        if text.find(field, own + 1, at + 2 * MAX_EVENT_BYTES) < 0:
+            raise HistoryError(line, f"the event exceeds {MAX_EVENT_BYTES >> 20} MB")

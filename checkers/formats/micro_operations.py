@@ -9,15 +9,15 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.edn_values import as_json, as_text
-from raftstorm.checkers.formats.records import Line
+from raftstorm.checkers.formats.records import Record
 
-OF_ELLE: Final = ("append", "r", "w")
-OF_KNOSSOS: Final = ("read", "write")
-READING: Final = ("r", "read")
+ELLE_STEPS: Final = ("append", "r", "w")
+KNOSSOS_STEPS: Final = ("read", "write")
+READ_STEPS: Final = ("r", "read")
 TRANSACTION: Final = "txn"
 
 
-def is_transaction(value: Any, names: Sequence[str] = (*OF_ELLE, *OF_KNOSSOS)) -> bool:
+def is_transaction(value: Any, names: Sequence[str] = (*ELLE_STEPS, *KNOSSOS_STEPS)) -> bool:
     """Returns True for a non-empty list of micro-operations."""
     return isinstance(value, list | tuple) and bool(value) and all(_is_micro_operation(each, names) for each in value)
 
@@ -25,15 +25,15 @@ def is_transaction(value: Any, names: Sequence[str] = (*OF_ELLE, *OF_KNOSSOS)) -
 def _is_micro_operation(value: Any, names: Sequence[str]) -> bool:
     if not isinstance(value, list | tuple) or len(value) not in (2, 3) or not isinstance(value[0], str):
         return False
-    return value[0] in names and (len(value) == 3 or value[0] in READING)
+    return value[0] in names and (len(value) == 3 or value[0] in READ_STEPS)
 
 
-def whole(value: Sequence[Any]) -> list[Any]:
+def expand_reads(value: Sequence[Any]) -> list[Any]:
     """Expands [:r k] to [:r k nil]."""
     return [[*each, None] if len(each) == 2 else each for each in value]
 
 
-def with_transactions(records: Sequence[Line]) -> Sequence[Line]:
+def normalize_transactions(records: Sequence[Record]) -> Sequence[Record]:
     """Renames all transactions to `txn`, since some tests call them `read` or `write`.
 
     An independent key i moves into the steps: [:r k v] becomes [:r [i k] v].
@@ -47,14 +47,14 @@ def with_transactions(records: Sequence[Line]) -> Sequence[Line]:
     return [record if record.process == NEMESIS else _transaction(record) for record in records]
 
 
-def _transaction(record: Line) -> Line:
+def _transaction(record: Record) -> Record:
     value = record.value
     if is_transaction(value):
-        value = whole(value)
+        value = expand_reads(value)
         if record.key is not None:
             value = [[name, _qualified_key(record, key), seen] for name, key, seen in value]
     return msgspec.structs.replace(record, f=TRANSACTION, key=None, value=value)
 
 
-def _qualified_key(record: Line, key: Any) -> str:
+def _qualified_key(record: Record, key: Any) -> str:
     return as_text([as_json(record.line, each) for each in (record.key, key)])

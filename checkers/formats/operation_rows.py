@@ -13,9 +13,9 @@ from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.file_decoding import reject_large
 from raftstorm.checkers.formats.history_builder import EVENT_NS, RETURNING
 from raftstorm.checkers.formats.json_objects import parse_objects
-from raftstorm.checkers.formats.normalize import ReadOptions, history_of
+from raftstorm.checkers.formats.normalize import ReadOptions, build_history
 from raftstorm.checkers.formats.process_numbers import number_processes
-from raftstorm.checkers.formats.records import Line, shown
+from raftstorm.checkers.formats.records import Record, short_repr
 from raftstorm.checkers.formats.timestamps import UNITS_NS, to_nanoseconds
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.timestamp_order import Interval, interleave, renumbering_remark
@@ -77,7 +77,7 @@ def read_json_rows(data: bytes, **options: Unpack[ReadOptions]) -> History:
 def history_from_rows(rows: Sequence[Row], **options: Unpack[ReadOptions]) -> History:
     """Raises HistoryError."""
     if not rows:
-        return history_of([])
+        return build_history([])
     roles = _validate_columns(rows)
     pairs = [_records(line, cells, roles, options) for line, cells in rows]
     remark = number_processes([invoke for invoke, _ in pairs])
@@ -92,7 +92,7 @@ def history_from_rows(rows: Sequence[Row], **options: Unpack[ReadOptions]) -> Hi
     for endpoint in endpoints:
         records.append(pairs[endpoint.interval][endpoint.is_end])
         records[-1].process = endpoint.process
-    history = history_of(sorted(records, key=lambda record: record.time), **options)
+    history = build_history(sorted(records, key=lambda record: record.time), **options)
     return history.with_remark(remark, unit_remark, renumbering_remark(intervals, endpoints))
 
 
@@ -113,7 +113,7 @@ def _validate_columns(rows: Sequence[Row]) -> dict[str, str]:
     return roles
 
 
-def _records(line: int, cells: dict[str, Any], roles: Mapping[str, str], options: ReadOptions) -> tuple[Line, Line]:
+def _records(line: int, cells: dict[str, Any], roles: Mapping[str, str], options: ReadOptions) -> tuple[Record, Record]:
     """Splits a row into an invocation and a completion. The completion has no time if the operation never ended."""
     extra = dict(cells)
     row = {role: extra.pop(name) for role, name in roles.items() if name in extra}
@@ -137,7 +137,7 @@ def _records(line: int, cells: dict[str, Any], roles: Mapping[str, str], options
     if "actual" in row:
         # On other operations it can only be null padding, which the builder recognizes on invocations.
         (response if f == "cas" else extra)["actual"] = row["actual"]
-    invoke = Line(
+    invoke = Record(
         line, row.get("process"), "invoke", f, argument, row.get("key"), time=start, read=row.get("read"), extra=extra
     )
     error = row.get("error") or None
@@ -154,13 +154,13 @@ def _outcome(line: int, row: Mapping[str, Any], *, ended: bool) -> str:
         return "ok" if ended and not row.get("error") else "info"
     outcome = OUTCOMES.get(str(status).strip().lower().removeprefix(":"))
     if outcome is None:
-        raise HistoryError(line, f"the status {shown(status)} is not one of {', '.join(OUTCOMES)}")
+        raise HistoryError(line, f"the status {short_repr(status)} is not one of {', '.join(OUTCOMES)}")
     if outcome != "info" and not ended:
         raise HistoryError(line, f"the status is {outcome}, but the end time is missing")
     return outcome
 
 
-def _convert_times(records: Sequence[Line], roles: Mapping[str, str]) -> str:
+def _convert_times(records: Sequence[Record], roles: Mapping[str, str]) -> str:
     """Converts the records' times to nanoseconds, in place. Returns a remark if they are scaled for display."""
     unit = UNITS_NS.get(_match_column(roles["start"])[1] or "")
     times = to_nanoseconds([record.time for record in records], [record.line for record in records], unit)

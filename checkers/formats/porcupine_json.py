@@ -13,7 +13,7 @@ from raftstorm.checkers.formats.history_builder import RETURNING
 from raftstorm.checkers.formats.json_objects import parse_objects
 from raftstorm.checkers.formats.normalize import ReadOptions
 from raftstorm.checkers.formats.operation_rows import Row, history_from_rows
-from raftstorm.checkers.formats.records import shown
+from raftstorm.checkers.formats.records import short_repr
 from raftstorm.checkers.history import History, HistoryError
 
 KV_CODES: Final = ("get", "put", "append")
@@ -53,9 +53,9 @@ def _key_value_fields(line: int, input_: Any, output: Any) -> dict[str, Any]:
     if type(f) is int and 0 <= f < len(KV_CODES) and "key" in request:
         f = KV_CODES[f]
     if not isinstance(f, str):
-        raise HistoryError(line, f"cannot tell which operation {shown(input_)} is: name it in Op, or {_HINT}")
+        raise HistoryError(line, f"cannot tell which operation {short_repr(input_)} is: name it in Op, or {_HINT}")
     if unknown := (request.keys() - {"op", "key", "value"}) | (response.keys() - {"value", "unknown"}):
-        raise HistoryError(line, f"no built-in model checks the field {shown(min(unknown))}: {_HINT}")
+        raise HistoryError(line, f"no built-in model checks the field {short_repr(min(unknown))}: {_HINT}")
     argument, result = request.get("value"), response.get("value")
     if f.lower() in RETURNING:  # Go writes the zero value into whichever side is unused
         argument = argument or None

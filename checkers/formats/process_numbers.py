@@ -9,14 +9,14 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS
-from raftstorm.checkers.formats.records import Line, shown
+from raftstorm.checkers.formats.records import Record, short_repr
 from raftstorm.checkers.history import HistoryError
 
 MAX_PROCESS: Final = 2**62
 MAX_LISTED: Final = 10
 
 
-def has_processes(records: Sequence[Line]) -> bool:
+def has_processes(records: Sequence[Record]) -> bool:
     """Returns whether the records name their process. Raises HistoryError if only some do."""
     anonymous = [record for record in records if record.process is None]
     if anonymous and len(anonymous) < sum(record.process != NEMESIS for record in records):
@@ -24,12 +24,12 @@ def has_processes(records: Sequence[Line]) -> bool:
     return not anonymous
 
 
-def with_processes(records: Sequence[Line]) -> Sequence[Line]:
+def with_processes(records: Sequence[Record]) -> Sequence[Record]:
     """Attributes records without processes to one sequential client. Raises HistoryError if operations overlap."""
     return records if has_processes(records) else [*_as_one_client(records)]
 
 
-def _as_one_client(records: Sequence[Line]) -> Iterator[Line]:
+def _as_one_client(records: Sequence[Record]) -> Iterator[Record]:
     process, busy = 0, False
     for record in records:
         if record.process == NEMESIS:
@@ -42,7 +42,7 @@ def _as_one_client(records: Sequence[Line]) -> Iterator[Line]:
         process += record.type == "info"  # as in Jepsen, an indeterminate operation retires its process
 
 
-def number_processes(records: Sequence[Line]) -> str:
+def number_processes(records: Sequence[Record]) -> str:
     """Replaces process names with unused numbers, in place. Returns a remark that lists the numbers."""
     named = [each for each in records if type(each.process) is not int or abs(each.process) >= MAX_PROCESS]
     named = [each for each in named if each.process not in (None, NEMESIS)]
@@ -54,9 +54,9 @@ def number_processes(records: Sequence[Line]) -> str:
     for record in named:
         name = record.process
         if not isinstance(name, str) and type(name) is not int:
-            raise HistoryError(record.line, f"process {shown(name)} is neither an integer nor a name")
+            raise HistoryError(record.line, f"process {short_repr(name)} is neither an integer nor a name")
         if name not in numbers:
             numbers[name] = next(free)
         record.process = numbers[name]
-    listed = ", ".join(f"{number} is {shown(name)}" for name, number in islice(numbers.items(), MAX_LISTED))
+    listed = ", ".join(f"{number} is {short_repr(name)}" for name, number in islice(numbers.items(), MAX_LISTED))
     return f"Processes are numbered in order of appearance: {listed}{', and so on' * (len(numbers) > MAX_LISTED)}."

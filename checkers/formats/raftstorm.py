@@ -11,16 +11,16 @@ from itertools import islice
 from typing import Final, Unpack
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.formats.edn import MOST_NESTED
-from raftstorm.checkers.formats.file_decoding import MOST_EVENT_BYTES
+from raftstorm.checkers.formats.edn import MAX_DEPTH
+from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES
 from raftstorm.checkers.formats.history_builder import FINAL_READ, RETURNING
 from raftstorm.checkers.formats.independent_keys import may_hold_key
 from raftstorm.checkers.formats.jepsen_json import history_from_json, json_records
 from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects, reject_deep
-from raftstorm.checkers.formats.micro_operations import TRANSACTION, is_transaction, whole
+from raftstorm.checkers.formats.micro_operations import TRANSACTION, expand_reads, is_transaction
 from raftstorm.checkers.formats.normalize import ReadOptions
 from raftstorm.checkers.formats.records import INTERPRETED, unused_fields_remark
-from raftstorm.checkers.history import History, HistoryError, as_lines, complete_lines, decode
+from raftstorm.checkers.history import History, HistoryError, as_lazy_events, complete_lines, decode
 from raftstorm.checkers.nil_reads import apply_nil_meaning
 from raftstorm.checkers.timestamp_order import note_backward_times
 
@@ -66,15 +66,15 @@ def decode_standard_lines(data: bytes, **options: Unpack[ReadOptions]) -> Histor
         or (all(event.key is None for event in sample) and any(map(_may_need_unpacking, sample)))
     ):
         return None
-    if (lazy := as_lines(history.events)) is not None:
-        for event in lazy.longer(2 * MOST_NESTED):
+    if (lazy := as_lazy_events(history.events)) is not None:
+        for event in lazy.longer_than(2 * MAX_DEPTH):
             reject_deep(history.line_of(event.index), [event.value])
     history = note_backward_times(history).with_remark(unused_fields_remark(unknown))
     return apply_nil_meaning(history, options.get("nil_reads_say_nothing"))
 
 
 def _unknown_fields(data: bytes, history: History) -> Collection[str]:
-    if (lazy := as_lines(history.events)) is not None:
+    if (lazy := as_lazy_events(history.events)) is not None:
         return lazy.unknown_fields
     return {name for _, event in parse_objects(data) for name in event}.difference(Event.__struct_fields__)
 
@@ -85,15 +85,15 @@ def _may_need_unpacking(event: Event) -> bool:
     if event.type is not EventType.INVOKE or not isinstance(value, list | dict):
         return False
     if event.f == TRANSACTION:
-        return not is_transaction(value) or whole([*value]) != value
+        return not is_transaction(value) or expand_reads([*value]) != value
     return event.f != "cas" or isinstance(value, dict) or may_hold_key(value)
 
 
 def _reject_long_lines(data: bytes) -> None:
-    """Checks that every window of MOST_EVENT_BYTES contains a newline, which touches very few bytes."""
+    """Checks that every window of MAX_EVENT_BYTES contains a newline, which touches very few bytes."""
     begin = 0
-    while len(data) - begin > MOST_EVENT_BYTES:
-        end = data.rfind(b"\n", begin, begin + MOST_EVENT_BYTES)
+    while len(data) - begin > MAX_EVENT_BYTES:
+        end = data.rfind(b"\n", begin, begin + MAX_EVENT_BYTES)
         if end < 0:
-            raise HistoryError(data.count(b"\n", 0, begin) + 1, f"the event exceeds {MOST_EVENT_BYTES >> 20} MB")
+            raise HistoryError(data.count(b"\n", 0, begin) + 1, f"the event exceeds {MAX_EVENT_BYTES >> 20} MB")
         begin = end + 1

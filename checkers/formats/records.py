@@ -1,4 +1,4 @@
-"""Records: events as a file spells them, before validation."""
+"""Records: events as they appear in a file, before validation."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 from raftstorm.checkers.history import HistoryError
 
 FIELDS: Final = ("process", "type", "f", "value", "key", "error", "index", "time", "read", "independent/key")
-"""The names in a file of Record's fields, in the same order."""
+"""The names that Record's fields have in a file, in the same order."""
 _FIELD_SET: Final = frozenset(FIELDS)
 SYNONYMS: Final = {"process": ("client", "client_id", "thread"), "f": ("op", "operation"), "time": ("timestamp", "ts")}
 RESPONSE_FIELDS: Final = ("result", "output", "response")
@@ -22,7 +22,7 @@ INTERPRETED: Final = frozenset((*RESPONSE_FIELDS, *SUCCESS_FIELDS, "input", "fin
 _RECOGNIZED: Final = INTERPRETED | {*NATIVE_FIELDS, "actual", "final", "evidence", "exception", "cas"}
 
 
-class Line(msgspec.Struct, gc=False):
+class Record(msgspec.Struct, gc=False):
     """One event of a file. Values may still have EDN types."""
 
     line: int
@@ -41,11 +41,11 @@ class Line(msgspec.Struct, gc=False):
     """All other fields."""
 
 
-def line_of(line: int, element: Any, needed: Sequence[str]) -> Line:
-    """Converts an EDN map or JSON object. Raises HistoryError if it lacks a `needed` field."""
+def to_record(line: int, element: Any, required: Sequence[str]) -> Record:
+    """Converts an EDN map or JSON object. Raises HistoryError if it lacks a `required` field."""
     if not isinstance(element, dict):
-        raise HistoryError(line, f"{shown(element)} is not a map")
-    record = Line(line, *map(element.get, FIELDS))
+        raise HistoryError(line, f"{short_repr(element)} is not a map")
+    record = Record(line, *map(element.get, FIELDS))
     if not _FIELD_SET.issuperset(element):
         record.extra = extra = {name: value for name, value in element.items() if name not in _FIELD_SET}
         for name, synonyms in SYNONYMS.items():
@@ -54,13 +54,13 @@ def line_of(line: int, element: Any, needed: Sequence[str]) -> Line:
                 setattr(record, name, element[name])
         if record.value is None and record.type in ("invoke", ":invoke"):
             record.value = extra.pop("input", None)
-    for name in needed:
+    for name in required:
         if name not in element:
             raise HistoryError(line, f"the event has no {name!r} field")
     return record
 
 
-def in_order(records: Sequence[Line]) -> Sequence[Line]:
+def sort_by_index(records: Sequence[Record]) -> Sequence[Record]:
     """Sorts the records by index if each has a distinct one."""
     indexes = [record.index for record in records]
     if {*map(type, indexes)} != {int} or indexes == sorted(indexes) or len(set(indexes)) != len(indexes):
@@ -70,7 +70,7 @@ def in_order(records: Sequence[Line]) -> Sequence[Line]:
 
 def unused_fields(names: Collection[Any]) -> str:
     """Lists the extra fields that no reader interprets."""
-    return ", ".join(sorted(shown(name) for name in names if name not in _RECOGNIZED)[:10])
+    return ", ".join(sorted(short_repr(name) for name in names if name not in _RECOGNIZED)[:10])
 
 
 def unused_fields_remark(names: Collection[Any]) -> str:
@@ -78,7 +78,7 @@ def unused_fields_remark(names: Collection[Any]) -> str:
     return f"These fields were not used: {unused}." if unused else ""
 
 
-def shown(value: Any) -> str:
+def short_repr(value: Any) -> str:
     """Returns a repr short enough for an error message."""
     text = repr(value)
     return text if len(text) <= 60 else f"{text[:60]}..."

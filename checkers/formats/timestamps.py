@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final
 
-from raftstorm.checkers.events import MOST_TIME_NS
-from raftstorm.checkers.formats.records import shown
+from raftstorm.checkers.events import MAX_TIME_NS
+from raftstorm.checkers.formats.records import short_repr
 from raftstorm.checkers.history import HistoryError
 
 DAY_NS: Final = 24 * 3600 * 10**9
@@ -51,7 +51,7 @@ def _date(value: Any, line: int) -> int:
         with suppress(ValueError, OverflowError):
             moment = datetime.fromisoformat(f"{day or '2000-01-01T'}{time}{zone}")
             return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()) * 10**9 + int(fraction.ljust(9, "0"))
-    why = f"cannot read the time {shown(value)}: use either plain numbers with all their digits or ISO 8601 dates"
+    why = f"cannot read the time {short_repr(value)}: use either plain numbers with all their digits or ISO 8601 dates"
     raise HistoryError(line, why)
 
 
@@ -59,6 +59,6 @@ def _rebase(times: list[int], lines: Sequence[int]) -> list[int]:
     earliest = min(times, default=0)
     if not 0 <= earliest <= DAY_NS:
         times = [time - earliest for time in times]
-    if (latest := max(times, default=0)) >= MOST_TIME_NS:
+    if (latest := max(times, default=0)) >= MAX_TIME_NS:
         raise HistoryError(lines[times.index(latest)], "the time is more than a century after the start of the history")
     return times

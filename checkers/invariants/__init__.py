@@ -12,7 +12,7 @@ from raftstorm.checkers.invariants.exactly_once import ExactlyOnce
 from raftstorm.checkers.invariants.exceptions import UnhandledExceptions
 from raftstorm.checkers.invariants.fenced_locks import FencedLocks
 from raftstorm.checkers.invariants.lease_times import LeaseTimes
-from raftstorm.checkers.invariants.log_order import OneOrder
+from raftstorm.checkers.invariants.log_order import LogOrder
 from raftstorm.checkers.invariants.long_fork import LongFork
 from raftstorm.checkers.invariants.monotonic import Monotonic
 from raftstorm.checkers.invariants.set_full import SetFull
@@ -28,9 +28,9 @@ __all__ = [
     "ExactlyOnce",
     "FencedLocks",
     "LeaseTimes",
+    "LogOrder",
     "LongFork",
     "Monotonic",
-    "OneOrder",
     "SetFull",
     "TotalQueue",
     "UnhandledExceptions",

@@ -1,9 +1,7 @@
-"""Availability: how much was served, the longest gap, and how soon the system served again after each fault.
+"""Measures availability: the share of operations served, the longest outage, and the recovery time after faults.
 
-Consensus always guarantees safety, but progress only while a majority can communicate. So these numbers are only
-reported, and by themselves make nothing invalid. For a system that guarantees more there are limits: a minimum share of
-operations served and a longest gap, for each workload, and a longest time from the end of a fault to the first response
-and to the first completed write. Limits are times, so whether they are kept also depends on the machine.
+Consensus guarantees progress only while a majority can communicate, so by default these figures are informational.
+Optional limits turn them into checks, whose outcome then also depends on the machine's speed.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from raftstorm.checkers.invariants.outages import NS, done_ns, served_row, width
 from raftstorm.checkers.invariants.recovery import Recovery, by_kind
 from raftstorm.checkers.verdict import Result
 
-TOLD: Final = "Informational: the share of operations served, and the recovery time after faults."
+INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."
 ALL: Final = "all operations"
 
 
@@ -28,13 +26,13 @@ ALL: Final = "all operations"
 class Availability:
     """Measures availability for each named group in `workloads`, or for all operations together.
 
-    `least_share` is between 0 and 1. `longest_recovery_s` applies only to recoveries that no other fault disturbed.
+    `min_share` is between 0 and 1. `max_recovery_s` applies only to recoveries that no other fault disturbed.
     """
 
     workloads: Mapping[str, Callable[[Operation], bool]] = field(default_factory=dict)
-    least_share: float | None = None
+    min_share: float | None = None
     longest_gap_s: float | None = None
-    longest_recovery_s: float | None = None
+    max_recovery_s: float | None = None
     name: str = "availability"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
@@ -50,10 +48,10 @@ class Availability:
         failovers = measure_failovers(operations, recovery.windows, recording.statuses)
         findings = Findings()
         self._check_limits(findings, rows)
-        if self.longest_recovery_s is not None:
+        if self.max_recovery_s is not None:
             for row in recovered:
                 if row["lifted_s"] is not None and not row["meanwhile"]:
-                    _check_recovery(findings, self.longest_recovery_s, row, recovery.last_calls_ns)
+                    _check_recovery(findings, self.max_recovery_s, row, recovery.last_calls_ns)
         return findings.result(
             self.name,
             self._guarantee(),
@@ -70,20 +68,20 @@ class Availability:
 
     def _guarantee(self) -> str:
         limits = [
-            f"at least {self.least_share:.1%} of the operations are served" if self.least_share is not None else "",
+            f"at least {self.min_share:.1%} of the operations are served" if self.min_share is not None else "",
             f"no gap is longer than {self.longest_gap_s:g} s" if self.longest_gap_s is not None else "",
-            f"writes are served again within {self.longest_recovery_s:g} s of the end of a fault"
-            if self.longest_recovery_s is not None
+            f"writes are served again within {self.max_recovery_s:g} s of the end of a fault"
+            if self.max_recovery_s is not None
             else "",
         ]
         kept = ", and ".join(limit for limit in limits if limit)
-        return f"As configured, {kept}." if kept else TOLD
+        return f"As configured, {kept}." if kept else INFORMATIONAL
 
     def _check_limits(self, findings: Findings, rows: Sequence[Mapping[str, Any]]) -> None:
         for row in rows:
             share, gap_s = row["share"], row["longest_gap_s"]
-            if self.least_share is not None and share is not None and share < self.least_share:
-                text = f"{row['name']}: {share:.2%} served, below the minimum of {self.least_share:.2%}"
+            if self.min_share is not None and share is not None and share < self.min_share:
+                text = f"{row['name']}: {share:.2%} served, below the minimum of {self.min_share:.2%}"
                 _report(findings, "too-little-served", text)
             if self.longest_gap_s is not None and gap_s > self.longest_gap_s:
                 since = f"{row['longest_gap_from_s']:.3f} s"
@@ -100,7 +98,7 @@ def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], 
         if late:
             took = "never" if time_ms is None else f"only after {time_ms / 1000:.3f} s"
             text = (
-                f"after {row['fault']}, a {row['kind']} that was lifted at {row['lifted_s']:.3f} s, the next {what} "
+                f"after {row['fault']}, a {row['kind']} that was healed at {row['lifted_s']:.3f} s, the next {what} "
                 f"was served {took}; the limit is {limit_s:g} s"
             )
             _report(findings, "slow-recovery", text)

@@ -1,12 +1,11 @@
-"""Bank: money moves between accounts, and every read of all of them is a snapshot.
+"""Checks that transfers conserve money and that every read of all accounts is a snapshot.
 
-Every read must have a number for every account, the same total, and no account below zero (unless `negative_allowed`).
-The total is given, or is that of the initial balances, or otherwise that of the first read.
+Every read must have a number for each account, the same total, and no negative balance (unless `negative_allowed`). The
+total is given, or taken from the initial balances or the first read.
 
-If the initial balances are known and reads are linearizable, there is a stronger check: a read's balances are the
-initial ones, changed by every transfer that was acknowledged before the read began, and by some of those that overlap
-it or without a response. A search decides whether some choice of these results in the balances (subset_sum.py). The
-question is NP-complete, so the search for one read is bounded; if it gives up, the verdict is unknown.
+If the initial balances are known and reads are linearizable, each read must also reflect every transfer acknowledged
+before it began, plus some subset of the concurrent and indeterminate ones. Finding that subset is NP-complete
+(subset_sum.py), so the search is bounded; if it gives up, the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -19,14 +18,14 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns, listing
-from raftstorm.checkers.invariants.subset_sum import Balances, Change, Undecided, Unknowns
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, listing
+from raftstorm.checkers.invariants.subset_sum import Balances, Change, IndeterminateTransfers, Undecided
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Money is conserved: every read is a snapshot of all accounts."
-MOST_UNDECIDED: Final = 20
+GUARANTEE: Final = "Money is conserved: every read is a snapshot of all accounts."
+MAX_UNDECIDED: Final = 20
 """After this many undecided reads of one bank, no more searches are made."""
 
 
@@ -47,7 +46,7 @@ class Bank:
             _BankCheck(self, key, findings, tally).check(operations, budget)
         return findings.result(
             self.name,
-            PROMISE,
+            GUARANTEE,
             operations=tally["reads"],
             unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("reads", "transfers", "snapshots_explained", "snapshots_undecided")},
@@ -81,8 +80,8 @@ class _BankCheck:
         self._findings = findings
         self._tally = tally
         self._first: Operation | None = None
-        """The read with whose accounts and total the others must agree, if neither is given."""
-        self._unknowns = Unknowns()
+        """The first valid read, which defines the accounts and the total if they are not given."""
+        self._unknowns = IndeterminateTransfers()
         self._explaining = rules.initial is not None and rules.linearizable
         self._undecided = 0
 
@@ -95,8 +94,6 @@ class _BankCheck:
                 self._explain(read, begun.settled, [*begun.in_flight, *acknowledged[begun.invoked :]])
         self._tally["transfers"] += sum(op.f == "transfer" and op.outcome is EventType.OK for op in operations)
 
-    # Each read by itself.
-
     def _check_read(self, read: Operation) -> bool:
         """Checks one read in isolation, and reports it if it is wrong."""
         wrong = self._violation(read)
@@ -104,7 +101,7 @@ class _BankCheck:
             self._first = self._first or read
             return True
         kind, problem, others = wrong
-        text = f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: {problem}"
+        text = f"process {read.process} read {value(read.value)} {at(completed_ns(read))}: {problem}"
         self._findings.add(kind, lambda: (text, (*others, read)), key=self._key)
         return False
 
@@ -124,14 +121,12 @@ class _BankCheck:
         given = sum(rules.initial.values()) if rules.total is None and rules.initial is not None else rules.total
         total = given if given is not None else sum(expected.values())
         if sum(balances.values()) != total:
-            problem = f"{sum(balances.values()):,} in all instead of {total:,}"
+            problem = f"{sum(balances.values()):,} in total instead of {total:,}"
             return "wrong-total", problem, others if given is None else []
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not rules.negative_allowed:
             return "negative-balance", f"below zero: {listing(below)}", []
         return None
-
-    # What explains it.
 
     def _explain(self, read: Operation, settled: Balances, in_flight: Sequence[Operation]) -> None:
         assert self._rules.initial is not None
@@ -148,27 +143,27 @@ class _BankCheck:
         except Undecided:
             self._undecided += 1
             self._tally["snapshots_undecided"] += 1
-            self._explaining = self._undecided < MOST_UNDECIDED
+            self._explaining = self._undecided < MAX_UNDECIDED
             return
         self._tally["snapshots_explained"] += explained
         if not explained:
-            self._explaining = False  # money that is lost stays lost: later reads say the same
+            self._explaining = False  # later reads would repeat this anomaly
             self._no_snapshot(read, in_flight)
 
     def _no_snapshot(self, read: Operation, in_flight: Sequence[Operation]) -> None:
-        def describe() -> Told:
+        def describe() -> Description:
             text = (
-                f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: given all transfers "
+                f"process {read.process} read {value(read.value)} {at(completed_ns(read))}: given all transfers "
                 f"acknowledged before it began, no choice among the {len(in_flight):,} in flight and the "
                 f"{len(self._unknowns):,} indeterminate ones gives these balances"
             )
-            return text, [read, *(in_flight if len(in_flight) < MOST_LISTED else ())]
+            return text, [read, *(in_flight if len(in_flight) < MAX_LISTED else ())]
 
         self._findings.add("no-snapshot", describe, key=self._key)
 
 
 def _reads(
-    operations: Sequence[Operation], unknowns: Unknowns
+    operations: Sequence[Operation], unknowns: IndeterminateTransfers
 ) -> Iterator[tuple[Operation, _ReadStart, list[Operation]]]:
     """Yields successful reads in completion order, each with the state when it began and the successful transfers
     invoked so far. Adds indeterminate transfers to `unknowns` along the way.
@@ -200,7 +195,7 @@ def _reads(
 
 
 def change_of(op: Operation) -> Change | None:
-    """The effect of a transfer; None if it has none."""
+    """Returns the effect of a transfer, or None if it has none."""
     what: Mapping[str, Any] = op.invoke.value
     source, target, amount = str(what["from"]), str(what["to"]), what["amount"]
     if source == target or not amount:

@@ -1,11 +1,9 @@
 """Checks a bank history from a file, whose initial balances may be unknown.
 
-A transfer does not change the total. So every read has the same total, whatever the accounts had at first, and two
-reads with different totals contradict each other. If the initial balances of all accounts are known, a read must also
-be the result of some of the transfers (subset_sum.py): of those that did not fail, and had been invoked before the read
-ended. That is the guarantee of snapshot isolation, which permits old states. The initial balances are given, or are
-those that were read before the first transfer was invoked. The search for one read is bounded, and a read for which it
-gives up proves nothing.
+Transfers preserve the total, so all reads must agree on it. If the initial balances are given, or were read before the
+first transfer, each read must also result from some subset of the transfers invoked by then (subset_sum.py). That is
+what snapshot isolation guarantees, since it permits old states. The search is bounded, and proves nothing if it gives
+up.
 
 An account that a read does not list is empty: some systems delete such accounts.
 """
@@ -18,29 +16,30 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from raftstorm.checkers.canonical import is_integer
 from raftstorm.checkers.checker import Budget, NotOfModel, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.bank import change_of
-from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns, listing
-from raftstorm.checkers.invariants.subset_sum import Balances, Undecided, choose
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, listing
+from raftstorm.checkers.invariants.subset_sum import Balances, Undecided, find_subset
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-MOST_TRANSFERS: Final = 200
+MAX_TRANSFERS: Final = 200
 """With more transfers there is no search: some choice of them would explain nearly anything."""
-MOST_STEPS: Final = 5_000
+MAX_STEPS: Final = 5_000
 
 
 def accept_initial(initial: Any) -> None:
     """Raises ValueError unless the value is null, a total, or a balance for each account."""
-    if initial is not None and not _is_integer(initial) and _balances(initial) is None:
-        raise ValueError('the total of all accounts, such as 100, or what each holds, such as {"0": 100, "1": 0}')
+    if initial is not None and not is_integer(initial) and _balances(initial) is None:
+        raise ValueError('the total of all accounts, such as 100, or their balances, such as {"0": 100, "1": 0}')
 
 
 @dataclass(frozen=True)
-class LoneBank:
+class BankFromFile:
     """Checks a bank whose `initial` value is the total, the balances, or None if unknown."""
 
     initial: Any = None
@@ -48,7 +47,7 @@ class LoneBank:
     name: str = "bank"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        """Raises NotOfModel for an invalid transfer, and for a read of anything but whole numbers."""
+        """Raises NotOfModel for an invalid transfer, and for a read of anything but integers."""
         findings, tally = Findings(), Counter[str]()
         for key, operations in by_key(recording.history.operations).items():
             _BankCheck(self, key, findings, tally).check(operations, budget)
@@ -73,9 +72,9 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
 class _BankCheck:
     """Checks one bank."""
 
-    def __init__(self, rules: LoneBank, key: str | None, findings: Findings, tally: Counter[str]) -> None:
+    def __init__(self, rules: BankFromFile, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules, self._key, self._findings, self._tally = rules, key, findings, tally
-        self._total: int | None = rules.initial if _is_integer(rules.initial) else None
+        self._total: int | None = rules.initial if is_integer(rules.initial) else None
         self._total_of: list[Operation] = []
         """The read that showed the total, if it is not given."""
         self._initial = None if self._total is not None else _balances(rules.initial)
@@ -100,8 +99,8 @@ class _BankCheck:
                 self._add("not-balances", read, "not a number for every account")
             elif self._check_read(read, balances):
                 count = bisect(endpoints, read.returned)
-                self._tally["snapshots_undecided"] += count > MOST_TRANSFERS
-                if count <= MOST_TRANSFERS:
+                self._tally["snapshots_undecided"] += count > MAX_TRANSFERS
+                if count <= MAX_TRANSFERS:
                     self._explain(read, balances, begun[:count])
 
     def _check_read(self, read: Operation, balances: Balances) -> bool:
@@ -110,7 +109,7 @@ class _BankCheck:
         if self._total is None:
             self._total, self._total_of = total, [read]
         if total != self._total:
-            self._add("wrong-total", read, f"{total:,} in all instead of {self._total:,}", self._total_of)
+            self._add("wrong-total", read, f"{total:,} in total instead of {self._total:,}", self._total_of)
             return False
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not self._rules.negative_allowed:
@@ -128,9 +127,9 @@ class _BankCheck:
         self._tally["snapshots_undecided" if explained is None else "snapshots_explained"] += explained is not False
         if explained is False:
             problem = (
-                f"no choice of the {len(begun):,} transfers invoked by then leads to that from {value(self._initial)}"
+                f"no subset of the {len(begun):,} transfers invoked by then produces that from {value(self._initial)}"
             )
-            self._add("no-snapshot", read, problem, self._initial_of, begun if len(begun) < MOST_LISTED else ())
+            self._add("no-snapshot", read, problem, self._initial_of, begun if len(begun) < MAX_LISTED else ())
 
     def _add(
         self,
@@ -140,9 +139,9 @@ class _BankCheck:
         shown_by: Sequence[Operation] = (),
         more: Sequence[Operation] = (),
     ) -> None:
-        def describe() -> Told:
-            text = f"process {read.process} read {value(read.value)} {at(answered_ns(read))}: {problem}"
-            shown = [f", which process {op.process} had read {at(answered_ns(op))}" for op in shown_by]
+        def describe() -> Description:
+            text = f"process {read.process} read {value(read.value)} {at(completed_ns(read))}: {problem}"
+            shown = [f", which process {op.process} had read {at(completed_ns(op))}" for op in shown_by]
             return "".join([text, *shown]), (*shown_by, *more, read)
 
         self._findings.add(kind, describe, key=self._key)
@@ -153,16 +152,16 @@ def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]
     changes = [change for op in begun if (change := change_of(op)) is not None]
     moved = {each: balances.get(each, 0) - initial.get(each, 0) for each in [*initial, *balances]}
     try:
-        return choose({account: rest for account, rest in moved.items() if rest}, changes, MOST_STEPS) is not None
+        return find_subset({account: rest for account, rest in moved.items() if rest}, changes, MAX_STEPS) is not None
     except Undecided:
         return None
 
 
 def _is_transfer(op: Operation) -> bool:
     what = op.invoke.value
-    if isinstance(what, dict) and {"from", "to", "amount"} <= what.keys() and _is_integer(what["amount"]):
+    if isinstance(what, dict) and {"from", "to", "amount"} <= what.keys() and is_integer(what["amount"]):
         return True
-    raise NotOfModel(op.invoked, 'a transfer is {"from": account, "to": account, "amount": a whole number}')
+    raise NotOfModel(op.invoked, 'a transfer is {"from": account, "to": account, "amount": integer}')
 
 
 def _is_read(op: Operation) -> bool:
@@ -171,10 +170,6 @@ def _is_read(op: Operation) -> bool:
     raise NotOfModel(op.invoked, "a read of a bank must return an integer balance for each account")
 
 
-def _is_integer(number: Any) -> bool:
-    return type(number) is int
-
-
 def _balances(shown: Any) -> Balances | None:
     """Returns the value if it maps accounts to integers, otherwise None."""
-    return dict(shown) if isinstance(shown, dict) and all(map(_is_integer, shown.values())) else None
+    return dict(shown) if isinstance(shown, dict) and all(map(is_integer, shown.values())) else None

@@ -1,6 +1,6 @@
-"""Causal reverse: a read that sees an insert also sees every insert that was acknowledged before it was sent.
+"""Checks that a read that sees an insert also sees every insert acknowledged before that one was sent.
 
-Two inserts, one acknowledged before the other was sent, have that order for everybody under strict serializability. A
+Two inserts, one acknowledged before the other was sent, have that order under strict serializability. A
 read that has the second but not the first reverses it. Serializability alone permits that, since it does not involve
 time; it happens if transactions are ordered by clocks.
 
@@ -29,14 +29,14 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, NotOfModel, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.invariants.read_write_transactions import named, transactions_of
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "A read that has an insert has every insert that was acknowledged before it was sent."
-UNHEARD: Final = -1
+GUARANTEE: Final = "A read that sees an insert also sees every insert acknowledged before that one was sent."
+NEVER_INSERTED: Final = -1
 INSERTS: Final = ("add", "write")
 
 
@@ -53,7 +53,11 @@ class CausalReverse:
             budget.spend()
             checked += _check_set(key, operations, findings)
         return findings.result(
-            self.name, PROMISE, operations=checked, unknown=None if checked else "no read saw any insert", reads=checked
+            self.name,
+            GUARANTEE,
+            operations=checked,
+            unknown=None if checked else "no read saw any insert",
+            reads=checked,
         )
 
 
@@ -98,7 +102,7 @@ def _check_set(key: str | None, operations: Sequence[Operation], findings: Findi
         if read.f != "read" or read.outcome is not EventType.OK or read.value is None:
             continue
         if not isinstance(read.value, list):
-            raise NotOfModel(read.invoked, f"a read shows a list of what was inserted, not {value(read.value)}")
+            raise NotOfModel(read.invoked, f"a read must return a list of inserted values, not {value(read.value)}")
         seen = _numbers(inserts.numbers, read.value)
         if len(seen):
             checked += 1
@@ -112,8 +116,8 @@ def _check_set(key: str | None, operations: Sequence[Operation], findings: Findi
 def _numbers(numbers: Mapping[Hashable, int], elements: Sequence[Any]) -> NDArray[np.int64]:
     """Returns the distinct numbers of the elements that were actually inserted."""
     names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
-    found = np.fromiter(map(numbers.get, names, repeat(UNHEARD)), np.int64, len(names))
-    return np.unique(found[found != UNHEARD])
+    found = np.fromiter(map(numbers.get, names, repeat(NEVER_INSERTED)), np.int64, len(names))
+    return np.unique(found[found != NEVER_INSERTED])
 
 
 # Transactions, read in groups.
@@ -124,7 +128,7 @@ def _check_groups(transactions: Sequence[Operation], findings: Findings) -> int:
     for op in transactions:
         for f, key, _ in op.value:
             if f == "w":
-                inserts.add(named(op, key), op)
+                inserts.add(qualified_key(op, key), op)
     checked = 0
     for read in transactions:
         if read.outcome is not EventType.OK:
@@ -141,8 +145,10 @@ def _check_groups(transactions: Sequence[Operation], findings: Findings) -> int:
 
 
 def _reads(op: Operation) -> list[tuple[Hashable, Any]]:
-    own = {named(op, key) for f, key, _ in op.value if f == "w"}
-    return [(named(op, key), seen) for f, key, seen in op.value if f == "r" and named(op, key) not in own]
+    own = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
+    return [
+        (qualified_key(op, key), seen) for f, key, seen in op.value if f == "r" and qualified_key(op, key) not in own
+    ]
 
 
 def _before(inserts: _Inserts, one: int, other: int) -> bool:
@@ -153,13 +159,13 @@ def _before(inserts: _Inserts, one: int, other: int) -> bool:
 def _report_reversal(
     findings: Findings, key: str | None, inserts: _Inserts, read: Operation, latest: int, missed: int
 ) -> None:
-    def describe() -> Told:
+    def describe() -> Description:
         first, second = inserts.known[missed], inserts.sent[latest]
         assert first is not None
         text = (
-            f"process {first.process}'s insert of {_what(first)} was acknowledged {at(answered_ns(first))}, before "
+            f"process {first.process}'s insert of {_what(first)} was acknowledged {at(completed_ns(first))}, before "
             f"process {second.process}'s of {_what(second)} was sent {at(second.invoke.time)}, but process "
-            f"{read.process} saw the second without the first {at(answered_ns(read))}"
+            f"{read.process} saw the second without the first {at(completed_ns(read))}"
         )
         return text, (first, second, read)
 

@@ -26,8 +26,8 @@ COUNTER_GUARANTEE: Final = "Every final read is the sum of all acknowledged adds
 
 @dataclass(frozen=True)
 class ConvergentCounter:
-    """Checks a counter's final reads. If none is marked, each process's last read can confirm convergence but not
-    refute it."""
+    """Checks a counter's final reads. Without any, each process's last read can confirm convergence but not refute
+    it."""
 
     initial: int = 0
     grow_only: bool = False
@@ -39,10 +39,8 @@ class ConvergentCounter:
             adds = [op for op in operations if op.f == "add" and op.outcome is not EventType.FAIL]
             for add in adds:
                 if type(add.value) is not int or (self.grow_only and add.value < 0):
-                    hint = (
-                        "non-negative integer (pn-counter allows negative ones)" if self.grow_only else "whole number"
-                    )
-                    raise NotOfModel(add.invoked, f"add needs a {hint}, not {value(add.value)}")
+                    hint = "a non-negative integer (see pn-counter)" if self.grow_only else "an integer"
+                    raise NotOfModel(add.invoked, f"add needs {hint}, not {value(add.value)}")
             marked = _final_reads(operations)
             reads = marked or _last_reads(operations)
             checked += len(reads)

@@ -1,4 +1,4 @@
-"""Counter: a read is between the lowest and the highest value that the counter can have had.
+"""Checks that each read of a counter lies between the lowest and the highest value that it can have had.
 
 For a read from event i to event r, every add that was acknowledged before i counts. Each other add that was invoked
 before r and did not certainly fail may count or not: it was under way, or it got no response, and then it may count
@@ -21,12 +21,12 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "A read lies between all that was acknowledged before it, and all that may have happened by its end."
+GUARANTEE: Final = "A read includes every add acknowledged before it began, and none invoked after it ended."
 
 
 class Bounds(NamedTuple):
@@ -56,7 +56,7 @@ class CounterBounds:
                     _out_of_bounds(findings, key, bound, operations)
         return findings.result(
             self.name,
-            PROMISE,
+            GUARANTEE,
             operations=checked,
             unknown=None if checked else "no counter was read",
             reads=checked,
@@ -100,10 +100,10 @@ def _endpoints(operations: Iterable[Operation]) -> list[tuple[int, bool, Operati
 
 
 def _out_of_bounds(findings: Findings, key: str | None, bound: Bounds, operations: Sequence[Operation]) -> None:
-    def describe() -> Told:
+    def describe() -> Description:
         read = bound.read
         text = (
-            f"process {read.process} read {value(read.value)} {at(answered_ns(read))}, where the adds acknowledged "
+            f"process {read.process} read {value(read.value)} {at(completed_ns(read))}, where the adds acknowledged "
             f"before it began, and those that may have counted by its end, leave {bound.least:,} to {bound.most:,}"
         )
         return text, [read, *_counterexample(bound, operations)]
@@ -136,4 +136,4 @@ def _counterexample(bound: Bounds, operations: Sequence[Operation]) -> list[Oper
             break
         past.append(op)
         short -= sign * op.value
-    return [*back, *past] if len(back) + len(past) < MOST_LISTED else []
+    return [*back, *past] if len(back) + len(past) < MAX_LISTED else []

@@ -1,16 +1,13 @@
-"""Exactly once: a request that is sent several times takes effect once, and one that was acknowledged does take effect.
+"""Checks that a retried request takes effect at most once, and an acknowledged one exactly once.
 
-Operations with the same value are attempts at one request: the same client again after a lost response, or others on
-its behalf. Reads list the requests in the order in which they took effect, as many times as they did. Then
+Operations with the same value are attempts at one request. Reads list the requests that took effect. The anomalies:
 
-- **twice**: a read has a request more than once;
-- **answered differently**: two attempts were acknowledged with different responses (or at different log indexes),
-  though there was only one effect;
-- **lost**: a request was acknowledged, and neither a read that began afterwards has it, nor any that ended later;
-- **never sent**: a read has a request that nobody had sent by then, or whose attempts all certainly failed.
+- took-effect-twice: a read contains a request more than once.
+- answered-differently: two attempts were acknowledged with different responses or log indexes.
+- lost: an acknowledged request is missing from a later read and from every read after that.
+- never-sent: a read contains a request that had not been sent, or whose attempts all failed.
 
-If a read misses a request at first and a later one has it, that is a question of how fresh reads are, not of how often
-a request took effect; it is counted as stale and checked elsewhere.
+A request that a read misses but a later read contains is only counted as stale. Other checkers cover staleness.
 """
 
 from __future__ import annotations
@@ -27,14 +24,14 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import MOST_LISTED, Findings, Told, answered_ns, times
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, times
 from raftstorm.checkers.invariants.set_full import Outcomes
-from raftstorm.checkers.invariants.set_observations import Sightings
+from raftstorm.checkers.invariants.set_observations import SetObservations
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "A request that is sent several times takes effect once, and its responses agree."
+GUARANTEE: Final = "A request that is sent several times takes effect once, and its responses agree."
 
 
 @dataclass(frozen=True)
@@ -53,7 +50,7 @@ class ExactlyOnce:
             _Requests(key, own, findings, tally).check(budget)
         return findings.result(
             self.name,
-            PROMISE,
+            GUARANTEE,
             operations=tally["attempts"],
             unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("requests", "retried", "attempts", "reads", "stale")},
@@ -86,76 +83,78 @@ class _Requests:
                 self._attempts.setdefault(canonical(op.value), []).append(op)
 
     def check(self, budget: Budget) -> None:
-        sightings = Sightings(self._operations, budget)
-        outcomes = Outcomes(sightings)
-        self._count(sightings, int(outcomes.stale.sum()))
+        observations = SetObservations(self._operations, budget)
+        outcomes = Outcomes(observations)
+        self._count(observations, int(outcomes.stale.sum()))
         for attempts in self._attempts.values():
-            self._check_answers(attempts)
-        for read in sightings.repeated:
-            self._twice(read)
-        for element, read in sightings.unexpected.values():
-            self._never_sent(element, read)
-        names = list(sightings.numbers)
+            self._check_responses(attempts)
+        for read in observations.repeated:
+            self._report_duplicate(read)
+        for element, read in observations.unexpected.values():
+            self._report_never_sent(element, read)
+        names = list(observations.numbers)
         for number in np.flatnonzero(outcomes.lost).tolist():
-            self._lost(self._attempts[names[number]], int(sightings.last_missing[number]))
+            self._report_lost(self._attempts[names[number]], int(observations.last_missing[number]))
 
-    def _count(self, sightings: Sightings, stale: int) -> None:
+    def _count(self, observations: SetObservations, stale: int) -> None:
         self._tally["requests"] += len(self._attempts)
         self._tally["retried"] += sum(len(attempts) > 1 for attempts in self._attempts.values())
         self._tally["attempts"] += sum(map(len, self._attempts.values()))
-        self._tally["reads"] += sightings.reads
+        self._tally["reads"] += observations.reads
         self._tally["stale"] += stale
-        self._tally["effective"] += int((sightings.known < PENDING).sum())
+        self._tally["effective"] += int((observations.known < PENDING).sum())
 
-    def _check_answers(self, attempts: Iterable[Operation]) -> None:
+    def _check_responses(self, attempts: Iterable[Operation]) -> None:
         known = [op for op in attempts if op.outcome is EventType.OK]
         for op in known[1:]:
             if _differ(known[0], op):
-                self._answered_differently(known[0], op)
+                self._report_different_responses(known[0], op)
 
-    def _answered_differently(self, one: Operation, other: Operation) -> None:
-        def describe() -> Told:
+    def _report_different_responses(self, one: Operation, other: Operation) -> None:
+        def describe() -> Description:
             text = (
                 f"the request {value(one.value)} returned {_response(one)} to process {one.process} "
-                f"{at(answered_ns(one))}, and {_response(other)} to process {other.process} {at(answered_ns(other))}"
+                f"{at(completed_ns(one))}, and {_response(other)} to process {other.process} {at(completed_ns(other))}"
             )
             return text, (one, other)
 
         self._findings.add("answered-differently", describe, key=self._key, request=one.value)
 
-    def _twice(self, read: Operation) -> None:
+    def _report_duplicate(self, read: Operation) -> None:
         counts = Counter(map(canonical, read.value))
         name, often = next((name, count) for name, count in counts.items() if count > 1)
         attempts = self._attempts.get(name, [])
 
-        def describe() -> Told:
+        def describe() -> Description:
             what = value(attempts[0].value) if attempts else value(str(name))
             text = (
-                f"the request {what} was sent {times(len(attempts))}, and took effect {times(often)}: so process "
-                f"{read.process} read {at(answered_ns(read))}"
+                f"the request {what} was sent {times(len(attempts))}, but took effect {times(often)} according to "
+                f"process {read.process}'s read {at(completed_ns(read))}"
             )
-            return text, (*attempts[:MOST_LISTED], read)
+            return text, (*attempts[:MAX_LISTED], read)
 
         self._findings.add("took-effect-twice", describe, key=self._key)
 
-    def _never_sent(self, element: object, read: Operation) -> None:
-        def describe() -> Told:
+    def _report_never_sent(self, element: object, read: Operation) -> None:
+        def describe() -> Description:
             text = (
-                f"process {read.process} read {at(answered_ns(read))} that the request {value(element)} took effect, "
-                "which nobody had sent by then, or which had certainly failed"
+                f"process {read.process} read {at(completed_ns(read))} that the request {value(element)} took effect, "
+                "but it had not been sent or had failed"
             )
             return text, (read,)
 
         self._findings.add("never-sent", describe, key=self._key, request=element)
 
-    def _lost(self, attempts: list[Operation], read_at: int) -> None:
-        def describe() -> Told:
+    def _report_lost(self, attempts: list[Operation], read_at: int) -> None:
+        def describe() -> Description:
             read = next(op for op in self._operations if op.invoked == read_at)
             known = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
-            how = f"was acknowledged to process {known[0].process} {at(answered_ns(known[0]))}" if known else "was seen"
+            how = (
+                f"was acknowledged to process {known[0].process} {at(completed_ns(known[0]))}" if known else "was seen"
+            )
             text = (
                 f"the request {value(attempts[0].value)} {how}, and process {read.process}'s read, which began "
-                f"{at(read.invoke.time)}, does not have it, nor does any that ended later"
+                f"{at(read.invoke.time)}, does not contain it, nor does any later read"
             )
             return text, (*known[:1], read)
 

@@ -1,9 +1,7 @@
-"""Unhandled exceptions: clients that raised instead of reporting the outcome of their operation.
+"""Reports clients that raised an exception instead of returning an outcome.
 
-The harness records such an operation as unknown (a read as failed), with the error `exception: TYPE: message`. That is
-a bug in the client, never a finding about the system. But such a client may have other bugs that nobody
-saw, and did not do what it should have done. So the run is unknown, and the reason lists the client's bugs, the
-most frequent first.
+The harness records such an operation as indeterminate (a read as failed), with the error `exception: TYPE: message`. It
+is a bug in the client rather than in the system, but it casts doubt on the history, so the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -17,10 +15,10 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, times
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Clients report the outcome of each operation without raising exceptions."
-MARK: Final = "exception: "
+GUARANTEE: Final = "Clients report the outcome of each operation without raising exceptions."
+ERROR_PREFIX: Final = "exception: "
 """The beginning of the error of an operation whose client raised."""
-LONGEST: Final = 200
+MAX_MESSAGE_LENGTH: Final = 200
 
 
 @dataclass(frozen=True)
@@ -31,7 +29,7 @@ class UnhandledExceptions:
         operations = recording.history.operations
         raised = by_type(operations)
         reason = "; ".join(f"a client raised {_describe(one)}" for one in raised) or None
-        return Findings().result(self.name, PROMISE, operations=len(operations), unknown=reason, exceptions=raised)
+        return Findings().result(self.name, GUARANTEE, operations=len(operations), unknown=reason, exceptions=raised)
 
 
 def by_type(operations: Iterable[Operation]) -> list[dict[str, Any]]:
@@ -39,10 +37,14 @@ def by_type(operations: Iterable[Operation]) -> list[dict[str, Any]]:
     rows: dict[str, dict[str, Any]] = {}
     for op in operations:
         error = (op.completion.error or "") if op.completion is not None else ""
-        if not error.startswith(MARK):
+        if not error.startswith(ERROR_PREFIX):
             continue
-        kind, _, message = error[len(MARK) :].partition(": ")
-        example = {"operation": op.invoked, "process": op.process, "message": message[:LONGEST] or "no message"}
+        kind, _, message = error[len(ERROR_PREFIX) :].partition(": ")
+        example = {
+            "operation": op.invoked,
+            "process": op.process,
+            "message": message[:MAX_MESSAGE_LENGTH] or "no message",
+        }
         row = rows.setdefault(kind, {"type": kind, "count": 0, "f": {}, "example": example})
         row["count"] += 1
         row["f"][op.f] = row["f"].get(op.f, 0) + 1

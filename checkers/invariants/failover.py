@@ -1,4 +1,4 @@
-"""Measure failover time: from a fault that removes the leader but leaves a quorum, to the first successful write.
+"""Measures failover time: from a fault that removes the leader but leaves a quorum, to the first successful write.
 
 The status polls identify the leader. A fault removes it if the leader was connected to a majority before the fault and
 is not afterwards, while some other node still is.
@@ -33,7 +33,7 @@ Status = Mapping[str, Any]
 def measure_failovers(
     operations: Sequence[Operation], windows: Sequence[Window], statuses: Sequence[Status]
 ) -> list[dict[str, Any]]:
-    """Return one row per failover. `meanwhile` lists further outages that began before the first write succeeded."""
+    """Returns one row per failover. `meanwhile` lists further outages that began before the first write succeeded."""
     polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
     nodes = {status["node"] for status in polls}
     outages = [window for window in windows if _stopped(window) or _cut(window) or window.kind in OPAQUE_FAULTS]
@@ -68,7 +68,7 @@ def measure_failovers(
 
 
 def summarize_failovers(rows: Iterable[Mapping[str, Any]]) -> dict[str, float] | None:
-    """Return the count, median and maximum of the failovers that completed without a further outage."""
+    """Returns the count, median and maximum of the failovers that completed without a further outage."""
     times_ms = [row["failover_ms"] for row in rows if row["failover_ms"] is not None and not row["meanwhile"]]
     return {"count": len(times_ms), "p50": median_high(times_ms), "max": max(times_ms)} if times_ms else None
 
@@ -82,7 +82,7 @@ def _is_well_formed(status: Status) -> bool:
 
 
 def _leader_at(polls: Sequence[Status], time_ns: int) -> str | None:
-    """Return the node that last reported leading in the highest term, if there is exactly one."""
+    """Returns the node that last reported leading in the highest term, if there is exactly one."""
     first, last = (
         bisect_left(polls, at, key=lambda poll: poll["time"]) for at in (time_ns - MAX_STATUS_AGE_NS, time_ns + 1)
     )
@@ -100,7 +100,7 @@ def _forces_failover(window: Window, active: Sequence[Window], leader: str, node
 
 
 def _with_quorum(nodes: Set[str], faults: Sequence[Window]) -> set[str]:
-    """Return the running nodes that can exchange messages with a majority, counting themselves."""
+    """Returns the running nodes that can exchange messages with a majority, counting themselves."""
     running = nodes - {node for fault in faults for node in _stopped(fault)}
     cut = {link for fault in faults for link in _cut(fault)}
     return {

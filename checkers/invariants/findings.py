@@ -13,13 +13,13 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.operation_text import value
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
-MOST_TOLD: Final = 5
+MAX_DESCRIBED: Final = 5
 """How many findings of one kind are described."""
-MOST_LISTED: Final = 20
-"""How many operations of one finding are listed: longer lists become numbers."""
+MAX_LISTED: Final = 20
+"""The maximum number of operations listed for one finding."""
 
 
-def answered_ns(op: Operation) -> int:
+def completed_ns(op: Operation) -> int:
     """Returns the completion time of an operation that has a completion."""
     assert op.completion is not None
     return op.completion.time
@@ -35,7 +35,7 @@ def listing(values: Sequence[Any], most: int = 5) -> str:
     return text if len(values) <= most else f"{text} and {len(values) - most:,} more"
 
 
-Told = tuple[str, Iterable[Operation]]
+Description = tuple[str, Iterable[Operation]]
 """The text of a finding and the operations involved."""
 
 
@@ -47,16 +47,18 @@ class Findings:
     def __bool__(self) -> bool:
         return bool(self.counts)
 
-    def add(self, kind: str, describe: Callable[[], Told], *, key: str | None = None, **details: Any) -> None:
+    def add(self, kind: str, describe: Callable[[], Description], *, key: str | None = None, **details: Any) -> None:
         """Counts a finding. `describe` is called only if it is among the first of its kind."""
         self.counts[kind] += 1
-        if self.counts[kind] <= MOST_TOLD:
+        if self.counts[kind] <= MAX_DESCRIBED:
             text, operations = describe()
             indexes = sorted({op.invoked for op in operations})
             self._anomalies.append(Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details))
 
-    def result(self, name: str, promise: str, *, operations: int, unknown: str | None = None, **details: Any) -> Result:
-        """Invalid if something was found; otherwise unknown if there is a reason for it; otherwise valid."""
+    def result(
+        self, name: str, guarantee: str, *, operations: int, unknown: str | None = None, **details: Any
+    ) -> Result:
+        """Builds the result: invalid if there are findings, else unknown if a reason is given, else valid."""
         verdict = Verdict.INVALID if self else Verdict.UNKNOWN if unknown else Verdict.VALID
         return Result(
             checker=name,
@@ -64,5 +66,5 @@ class Findings:
             anomalies=self._anomalies,
             reason=unknown if verdict is Verdict.UNKNOWN else None,
             operations=operations,
-            details={"promise": promise, "findings": dict(self.counts), **details},
+            details={"promise": guarantee, "findings": dict(self.counts), **details},
         )

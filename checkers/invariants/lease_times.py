@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -58,17 +58,18 @@ class LeaseTimes:
         return findings.result(self.name, PROMISE, operations=changes, lasts_s=self.lasts_s)
 
     def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
-        had_ns = answered_ns(change.witness)
+        had_ns = completed_ns(change.witness)
         held_ns = had_ns - change.before.invoke.time
         return held_ns < self.lasts_s * 1e9 and all(release.invoke.time > had_ns for release in releases)
 
     def _report(self, findings: Findings, key: str | None, change: _Change) -> None:
         before, after, witness = change
 
-        def describe() -> Told:
+        def describe() -> Description:
             text = (
                 f"process {before.process} asked for the lock {at(before.invoke.time)} and was given it with the token "
-                f"{value(before.value)}, and by {answered_ns(witness) / 1e9:.3f} s process {after.process} had it with "
+                f"{value(before.value)}, and by {completed_ns(witness) / 1e9:.3f} s process {after.process} "
+                "had it with "
                 f"the token {value(after.value)}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had released "
                 "it"
             )
@@ -87,7 +88,7 @@ def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
         if later is not None:
             yield from (_Change(before, *later) for before in holders)
         witnesses = holders if later is None else [*holders, later[1]]
-        later = holders[-1], min(witnesses, key=answered_ns)
+        later = holders[-1], min(witnesses, key=completed_ns)
 
 
 def _releases(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:

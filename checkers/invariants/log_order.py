@@ -17,12 +17,12 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "All readers see the same messages in the same order, which respects real time."
+GUARANTEE: Final = "All readers see the same messages in the same order, which respects real time."
 
 
 @dataclass
@@ -35,7 +35,7 @@ class _Sent:
 
 
 @dataclass(frozen=True)
-class OneOrder:
+class LogOrder:
     """Checks the operations named `request` against the lists that the operations named `read` return."""
 
     request: str = "send"
@@ -58,7 +58,7 @@ class OneOrder:
                     _compare(key, op, longest, order, findings)
             _check_times(key, longest, order, self._sent(operations), findings)
         unknown = None if read_all else "nothing was read"
-        return findings.result(self.name, PROMISE, operations=read_all, unknown=unknown)
+        return findings.result(self.name, GUARANTEE, operations=read_all, unknown=unknown)
 
     def _sent(self, operations: Sequence[Operation]) -> Mapping[Hashable, _Sent]:
         sent: defaultdict[Hashable, _Sent] = defaultdict(_Sent)
@@ -77,11 +77,11 @@ def _compare(key: str | None, op: Operation, longest: Operation, order: list[Has
         return
     position = next(position for position, (one, other) in enumerate(zip(own, order, strict=False)) if one != other)
 
-    def describe() -> Told:
+    def describe() -> Description:
         text = (
             f"at position {position + 1}, process {op.process} read {value(op.value[position])} "
-            f"{at(answered_ns(op))}, and "
-            f"process {longest.process} read {value(longest.value[position])} {at(answered_ns(longest))}"
+            f"{at(completed_ns(op))}, and "
+            f"process {longest.process} read {value(longest.value[position])} {at(completed_ns(longest))}"
         )
         return text, (op, longest)
 
@@ -104,11 +104,11 @@ def _check_times(
 
 
 def _reordered(key: str | None, read: Operation, late: _Sent, early: _Sent, findings: Findings) -> None:
-    def describe() -> Told:
+    def describe() -> Description:
         acknowledged = next(op for op in late.sends if op.outcome is EventType.OK and op.returned == late.known)
         first = next(op for op in early.sends if op.invoked == early.first)
         text = (
-            f"{_message(acknowledged)} was acknowledged {at(answered_ns(acknowledged))}, "
+            f"{_message(acknowledged)} was acknowledged {at(completed_ns(acknowledged))}, "
             f"before {_message(first)} was sent {at(first.invoke.time)}, and yet comes after it"
         )
         return text, (acknowledged, first, read)

@@ -1,4 +1,4 @@
-"""Long fork: different readers see writes in different orders.
+"""Detects long forks, in which different readers see writes in different orders.
 
 Transactions insert keys, each key once, and others read several keys. If one read sees x and not y, and another y and
 not x, then no order of the two inserts explains both: parallel snapshot isolation permits that, snapshot isolation and
@@ -21,13 +21,13 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.invariants.read_write_transactions import named, transactions_of
-from raftstorm.checkers.invariants.snapshot_reads import Order, Snapshot, moved
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
+from raftstorm.checkers.invariants.snapshot_reads import Snapshot, SnapshotGraph, advanced_object
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "All readers see the inserts in one order."
+GUARANTEE: Final = "All readers see the inserts in one order."
 Inserts = dict[Hashable, Operation]
 
 
@@ -47,11 +47,11 @@ class LongFork:
                 levels = _levels(op, inserts, repeated, findings)
                 snapshots += [Snapshot(op, levels)] if len(levels) > 1 else []
         budget.spend()
-        for cycle in Order(snapshots).cycles():
+        for cycle in SnapshotGraph(snapshots).cycles():
             _fork(findings, cycle, inserts)
         return findings.result(
             self.name,
-            PROMISE,
+            GUARANTEE,
             operations=len(snapshots),
             unknown=_unknown_reason(len(snapshots), len(repeated)),
             reads=len(snapshots),
@@ -68,22 +68,22 @@ def _unknown_reason(reads: int, repeated: int) -> str | None:
 
 
 def inserted(transactions: Sequence[Operation]) -> tuple[Inserts, set[Hashable]]:
-    """The transaction that inserts each key, and the keys that several insert."""
+    """Returns the transaction that inserts each key, and the keys that are inserted more than once."""
     inserts: Inserts = {}
     repeated: set[Hashable] = set()
     for op in transactions:
-        for name in {named(op, key) for f, key, _ in op.value if f == "w"}:
+        for name in {qualified_key(op, key) for f, key, _ in op.value if f == "w"}:
             if inserts.setdefault(name, op) is not op:
                 repeated.add(name)
     return inserts, repeated
 
 
 def _levels(op: Operation, inserts: Inserts, repeated: set[Hashable], findings: Findings) -> dict[Hashable, int]:
-    """1 for what the read saw, 0 for what it did not."""
-    own = {named(op, key) for f, key, _ in op.value if f == "w"}
+    """Maps each key that a transaction read to 1 if it saw the insert, and to 0 otherwise."""
+    own = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
     levels: dict[Hashable, int] = {}
     for f, key, seen in op.value:
-        name = named(op, key)
+        name = qualified_key(op, key)
         if f != "r" or name in own or name in repeated:
             continue
         levels[name] = 0 if seen is None else 1
@@ -101,10 +101,10 @@ def _was_inserted(insert: Operation | None, key: Any, seen: Any, read: Operation
 
 
 def _invented(findings: Findings, read: Operation, key: Any, seen: Any) -> None:
-    def describe() -> Told:
+    def describe() -> Description:
         text = (
-            f"process {read.process} read {value(seen)} from {value(key)} {at(answered_ns(read))}, which nobody had "
-            "inserted there by then"
+            f"process {read.process} read {value(seen)} from {value(key)} {at(completed_ns(read))}, which had not "
+            "been inserted there"
         )
         return text, (read,)
 
@@ -112,9 +112,9 @@ def _invented(findings: Findings, read: Operation, key: Any, seen: Any) -> None:
 
 
 def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
-    def describe() -> Told:
+    def describe() -> Description:
         pairs = list(zip(cycle, [*cycle[1:], cycle[0]], strict=True))
-        names = [name for one, other in pairs if (name := moved(one, other)) is not None]
+        names = [name for one, other in pairs if (name := advanced_object(one, other)) is not None]
         text = "no order of the inserts explains these reads: " + "; ".join(_before(*pair) for pair in pairs)
         return text, [*(snapshot.read for snapshot in cycle), *(inserts[name] for name in names)]
 
@@ -122,7 +122,7 @@ def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
 
 
 def _before(one: Snapshot, other: Snapshot) -> str:
-    name = moved(one, other)
+    name = advanced_object(one, other)
     assert isinstance(name, tuple)
     return f"process {one.read.process} did not see {value(_plain(name[1]))}, and process {other.read.process} did"
 

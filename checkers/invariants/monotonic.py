@@ -1,4 +1,4 @@
-"""Monotonic: numbers that only grow never fall in reads.
+"""Checks that reads never see an increasing number decrease.
 
 For each key, a read that saw a smaller number came before one that saw a greater. Together with the order in which
 reads began and completed (`order="real-time"`: the guarantee of linearizable reads), or with each process's own order
@@ -21,14 +21,14 @@ from typing import Any, Final, Literal
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
-from raftstorm.checkers.invariants.read_write_transactions import named, transactions_of
-from raftstorm.checkers.invariants.snapshot_reads import Order, Snapshot, moved
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
+from raftstorm.checkers.invariants.snapshot_reads import Snapshot, SnapshotGraph, advanced_object
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "No read sees an increasing number decrease."
-NOTHING: Final = float("-inf")
+GUARANTEE: Final = "No read sees an increasing number decrease."
+UNWRITTEN: Final = float("-inf")
 
 
 @dataclass(frozen=True)
@@ -47,14 +47,14 @@ class Monotonic:
         snapshots = [one for one in seen if one.levels and all(map(_is_number, one.levels.values()))]
         non_numeric = sum(bool(one.levels) for one in seen) - len(snapshots)
         budget.spend()
-        order = Order(snapshots)
+        order = SnapshotGraph(snapshots)
         (order.add_real_time if self.order == "real-time" else order.add_processes)()
         budget.spend()
         for cycle in order.cycles():
-            _fell(findings, cycle)
+            _report_decrease(findings, cycle)
         return findings.result(
             self.name,
-            PROMISE,
+            GUARANTEE,
             operations=len(snapshots),
             unknown=_unknown_reason(len(snapshots), non_numeric),
             reads=len(snapshots),
@@ -70,11 +70,11 @@ def _unknown_reason(reads: int, non_numeric: int) -> str | None:
 def _levels(op: Operation) -> dict[Any, Any]:
     """Returns the number that an operation saw for each key."""
     if op.f in (*READS, "inc") and isinstance(op.value, dict):
-        return {named(op, key): NOTHING if seen is None else seen for key, seen in op.value.items()}
+        return {qualified_key(op, key): UNWRITTEN if seen is None else seen for key, seen in op.value.items()}
     if op.f in READS:
-        return {(op.key, op.key): NOTHING if op.value is None else op.value}
+        return {(op.key, op.key): UNWRITTEN if op.value is None else op.value}
     if op.f == "txn":
-        return {named(op, key): NOTHING if seen is None else seen for f, key, seen in op.value if f == "r"}
+        return {qualified_key(op, key): UNWRITTEN if seen is None else seen for f, key, seen in op.value if f == "r"}
     return {}
 
 
@@ -82,10 +82,10 @@ def _is_number(level: Any) -> bool:
     return type(level) in (int, float)
 
 
-def _fell(findings: Findings, cycle: list[Snapshot]) -> None:
-    def describe() -> Told:
+def _report_decrease(findings: Findings, cycle: list[Snapshot]) -> None:
+    def describe() -> Description:
         pairs = zip(cycle, [*cycle[1:], cycle[0]], strict=True)
-        text = "no order of these reads lets every number grow: " + "; ".join(_before(*pair) for pair in pairs)
+        text = "in every order of these reads, some number decreases: " + "; ".join(_before(*pair) for pair in pairs)
         return text, [snapshot.read for snapshot in cycle]
 
     findings.add("fell" if len(cycle) == 2 else "cycle", describe, key=cycle[0].read.key)
@@ -93,11 +93,11 @@ def _fell(findings: Findings, cycle: list[Snapshot]) -> None:
 
 def _before(one: Snapshot, other: Snapshot) -> str:
     """Explains why the first read must precede the second."""
-    name = moved(one, other)
+    name = advanced_object(one, other)
     first, second = one.read, other.read
     if name is None:
         return (
-            f"process {first.process}'s read was answered {at(answered_ns(first))}, before process {second.process}'s "
+            f"process {first.process}'s read returned {at(completed_ns(first))}, before process {second.process}'s "
             f"began {at(second.invoke.time)}"
         )
     lower, upper = _seen(one.levels, name), _seen(other.levels, name)
@@ -106,4 +106,4 @@ def _before(one: Snapshot, other: Snapshot) -> str:
 
 
 def _seen(levels: Mapping[Any, Any], name: Any) -> str:
-    return "nothing" if levels[name] == NOTHING else value(levels[name])
+    return "nothing" if levels[name] == UNWRITTEN else value(levels[name])

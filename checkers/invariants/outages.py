@@ -18,12 +18,12 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 
 Times = NDArray[np.int64]
-ANSWERS: Final = frozenset(
+REJECTIONS: Final = frozenset(
     {"held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
 )
-"""Reasons of `fail` that count as responses."""
+"""The errors with which a working system rejects a request. These count as served."""
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
-MOST_STRETCHES: Final = 120
+MAX_BUCKETS: Final = 120
 NS: Final = 1_000_000_000
 
 
@@ -42,7 +42,7 @@ def is_served(op: Operation) -> bool:
     if op.outcome is EventType.OK:
         return True
     error = op.completion.error if op.completion is not None and op.outcome is EventType.FAIL else None
-    return error is not None and error.split(":")[0] in ANSWERS
+    return error is not None and error.split(":")[0] in REJECTIONS
 
 
 def is_write(op: Operation) -> bool:
@@ -59,7 +59,7 @@ def done_ns(op: Operation) -> int:
 
 def width_s(end_ns: int) -> int:
     """Returns the narrowest bucket width for which the whole run fits in a chart."""
-    return next((width for width in WIDTHS_S if end_ns / NS / width <= MOST_STRETCHES), WIDTHS_S[-1])
+    return next((width for width in WIDTHS_S if end_ns / NS / width <= MAX_BUCKETS), WIDTHS_S[-1])
 
 
 def served_row(name: str, operations: Sequence[Operation], width: int, end_ns: int) -> dict[str, Any]:

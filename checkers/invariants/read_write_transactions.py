@@ -10,7 +10,7 @@ from raftstorm.checkers.checker import NotOfModel
 from raftstorm.checkers.history import Operation
 
 
-def named(op: Operation, key: Any) -> Hashable:
+def qualified_key(op: Operation, key: Any) -> Hashable:
     """Returns a step's key, qualified by the operation's own key."""
     return op.key, canonical(key)
 

@@ -1,12 +1,9 @@
 """Measures the recovery time after each fault.
 
-For each fault there are three times, counted from the nemesis event that confirms its end (or, if it was not healed by
-itself, the healing of everything): to the first response, to the first response to a write, and to the first second of
-normal throughput. Normal is at least half of the median of the calm seconds: those without any fault active in which
-there were operations. Only responses that were recorded after that event count.
+Three times are counted from the event that confirms the heal: to the first response, to the first response to a write,
+and to the first second of normal throughput. Normal means at least half the median rate of the fault-free seconds.
 
-If another fault is active meanwhile, the times reflect both. So they are listed with the other faults active
-between the end and the first responses (including the one to a write); such times are not compared with a limit.
+If another fault is active during recovery, it is listed under `meanwhile`, and the times are not compared with a limit.
 """
 
 from __future__ import annotations
@@ -89,18 +86,18 @@ class Recovery:
             max((time_ns for time_ns, write in calls if write), default=0),
         )
         """When the last operation was called, and the last write."""
-        self.normal = self._calm_rate(operations, nemesis)
-        """Operations served a second in calm seconds; None without any."""
+        self.normal = self._baseline_rate(operations, nemesis)
+        """The median operations served per fault-free second, or None if there is no such second."""
         per_second = np.searchsorted(self._times, self._times + NS) - np.arange(len(self._times))
         self._normal_from = (
-            np.flatnonzero(per_second >= self._enough()) if self.normal else np.array([], dtype=np.int64)
+            np.flatnonzero(per_second >= self._normal_threshold()) if self.normal else np.array([], dtype=np.int64)
         )
 
-    def _enough(self) -> float:
+    def _normal_threshold(self) -> float:
         return NORMAL_SHARE * (self.normal or 0)
 
-    def _calm_rate(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> float | None:
-        """The median of served operations in calm seconds of the main phase, which ends with the healing."""
+    def _baseline_rate(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> float | None:
+        """Returns the median throughput of the fault-free seconds before the final heal."""
         healed = [event.time for event in nemesis if event.f == HEAL and event.type is EventType.INVOKE]
         seconds = min([self.last_calls_ns[0], *healed]) // NS
         requests = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
@@ -141,7 +138,7 @@ class Recovery:
         if not self.normal:
             return None
         at_once = int(np.searchsorted(self._times, end_ns + NS)) - first
-        if at_once >= self._enough():
+        if at_once >= self._normal_threshold():
             return 0
         position = int(np.searchsorted(self._normal_from, first))
         return int(self._times[self._normal_from[position]]) - end_ns if position < len(self._normal_from) else None

@@ -28,16 +28,16 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns, times
-from raftstorm.checkers.invariants.set_observations import NEVER, NO_TIME, Numbers, Sightings
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
+from raftstorm.checkers.invariants.set_observations import NEVER, NO_TIME, Numbers, SetObservations
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.stats import quantiles
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "What was added stays until it is removed, nothing else is ever seen, and nothing twice."
+GUARANTEE: Final = "Added elements stay until they are removed, and reads contain no unexpected or duplicate elements."
 STRICT: Final = " A read that begins after an add was acknowledged sees it."
-MOST_WORST: Final = 8
+MAX_WORST: Final = 8
 
 
 @dataclass(frozen=True)
@@ -51,13 +51,13 @@ class SetFull:
         findings, tally = Findings(), _Tally()
         checked = 0
         for key, operations in by_key(recording.history.operations).items():
-            sightings = Sightings(operations, budget)
-            checked += sightings.reads
-            tally.count(key, sightings)
-            _Reporter(findings, key, sightings).report_all(self.linearizable)
+            observations = SetObservations(operations, budget)
+            checked += observations.reads
+            tally.count(key, observations)
+            _Reporter(findings, key, observations).report_all(self.linearizable)
         return findings.result(
             self.name,
-            PROMISE + (STRICT if self.linearizable else ""),
+            GUARANTEE + (STRICT if self.linearizable else ""),
             operations=checked,
             unknown=_unknown_reason(checked, tally),
             **tally.details(),
@@ -75,15 +75,15 @@ def _unknown_reason(reads: int, tally: _Tally) -> str | None:
 class Outcomes:
     """Classifies the elements of one set, as masks over their numbers."""
 
-    def __init__(self, sightings: Sightings) -> None:
-        missing, seen = sightings.last_missing, sightings.last_seen
+    def __init__(self, observations: SetObservations) -> None:
+        missing, seen = observations.last_missing, observations.last_seen
         self.lost = (missing != NEVER) & (seen < missing)
         self.stale = (missing != NEVER) & ~self.lost
         self.stable = (missing == NEVER) & (seen != NEVER)
         self.never_read = ~(self.lost | self.stale | self.stable)
-        resurrected = sightings.last_resurrected
+        resurrected = observations.last_resurrected
         self.back = resurrected != NEVER
-        self.back_for_good = self.back & (sightings.last_absent < resurrected)
+        self.permanently_resurrected = self.back & (observations.last_absent < resurrected)
 
 
 class _Tally:
@@ -96,22 +96,24 @@ class _Tally:
         self._seen_ns: list[int] = []
         self._worst: list[dict[str, Any]] = []
 
-    def count(self, key: str | None, of: Sightings) -> None:
-        outcomes = Outcomes(of)
-        self.counts["elements"] += len(of.numbers)
+    def count(self, key: str | None, observations: SetObservations) -> None:
+        outcomes = Outcomes(observations)
+        self.counts["elements"] += len(observations.numbers)
         for name in ("stable", "stale", "lost", "never_read", "back"):
             self.counts[name] += int(getattr(outcomes, name).sum())
-        self.counts["unexpected"] += len(of.unexpected)
-        self.counts["duplicated"] += len(of.repeated)
-        self._time(key, of, outcomes)
+        self.counts["unexpected"] += len(observations.unexpected)
+        self.counts["duplicated"] += len(observations.repeated)
+        self._time(key, observations, outcomes)
 
-    def _time(self, key: str | None, of: Sightings, outcomes: Outcomes) -> None:
-        missing_ns = np.where(outcomes.stale, np.maximum(of.last_missing_ns - of.known_ns, 0), 0)
+    def _time(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
+        missing_ns = np.where(outcomes.stale, np.maximum(observations.last_missing_ns - observations.known_ns, 0), 0)
         self._missing_ns += missing_ns[outcomes.stale | outcomes.stable].tolist()
-        seen_ns = np.where(of.last_seen_ns == NO_TIME, 0, np.maximum(of.last_seen_ns - of.known_ns, 0))
+        seen_ns = np.where(
+            observations.last_seen_ns == NO_TIME, 0, np.maximum(observations.last_seen_ns - observations.known_ns, 0)
+        )
         self._seen_ns += seen_ns[outcomes.lost].tolist()
-        worst: Numbers = np.argsort(-missing_ns, kind="stable")[:MOST_WORST]
-        names = list(of.numbers)
+        worst: Numbers = np.argsort(-missing_ns, kind="stable")[:MAX_WORST]
+        names = list(observations.numbers)
         self._worst += [
             {"key": key, "element": _plain(names[number]), "stale_ms": round(int(missing_ns[number]) / 1e6, 3)}
             for number in worst
@@ -119,13 +121,12 @@ class _Tally:
         ]
 
     def details(self) -> dict[str, Any]:
-        """`stable_latency`: from when an element was known to the last read that missed it: 0 for most. `lost_latency`:
-        from when it was known to when it was last seen."""
+        """Latencies run from when an element was known until it was last missed (stable) or last seen (lost)."""
         return {
             **self.counts,
             "stable_latency": quantiles(self._missing_ns) if self._missing_ns else None,
             "lost_latency": quantiles(self._seen_ns) if self._seen_ns else None,
-            "worst_stale": sorted(self._worst, key=lambda one: -one["stale_ms"])[:MOST_WORST],
+            "worst_stale": sorted(self._worst, key=lambda one: -one["stale_ms"])[:MAX_WORST],
         }
 
 
@@ -136,94 +137,92 @@ def _plain(element: Any) -> Any:
 class _Reporter:
     """Reports the findings for one set."""
 
-    def __init__(self, findings: Findings, key: str | None, sightings: Sightings) -> None:
+    def __init__(self, findings: Findings, key: str | None, observations: SetObservations) -> None:
         self._findings = findings
         self._key = key
-        self._of = sightings
-        self._outcomes = Outcomes(sightings)
-        self._names = list(sightings.numbers)
+        self._observations = observations
+        self._outcomes = Outcomes(observations)
+        self._names = list(observations.numbers)
 
     def report_all(self, linearizable: bool) -> None:
         for number in np.flatnonzero(self._outcomes.lost):
-            self._absent("lost", int(number))
+            self._report_missing("lost", int(number))
         for number in np.flatnonzero(self._outcomes.stale) if linearizable else ():
-            self._absent("stale", int(number))
-        for number in np.flatnonzero(self._outcomes.back if linearizable else self._outcomes.back_for_good):
-            self._back(int(number))
-        for element, read in self._of.unexpected.values():
-            self._unexpected(element, read)
-        for read in self._of.repeated:
-            self._twice(read)
+            self._report_missing("stale", int(number))
+        for number in np.flatnonzero(self._outcomes.back if linearizable else self._outcomes.permanently_resurrected):
+            self._report_resurrected(int(number))
+        for element, read in self._observations.unexpected.values():
+            self._report_unexpected(element, read)
+        for read in self._observations.repeated:
+            self._report_duplicate(read)
 
-    def _absent(self, kind: str, number: int) -> None:
-        def describe() -> Told:
-            read = self._read(int(self._of.last_missing[number]))
+    def _report_missing(self, kind: str, number: int) -> None:
+        def describe() -> Description:
+            read = self._read(int(self._observations.last_missing[number]))
             known = self._evidence(number, read)
             text = f"{_describe_evidence(known, element)}, "
             text += f"and process {read.process}'s read, which began {at(read.invoke.time)}, "
             if kind == "lost":
-                return f"{text}did not see it, nor did any that ended later", (known, read)
-            late_ms = (read.invoke.time - answered_ns(known)) / 1e6
+                return f"{text}did not see it, nor did any later read", (known, read)
+            late_ms = (read.invoke.time - completed_ns(known)) / 1e6
             return f"{text}{late_ms:.1f} ms later, did not see it", (known, read)
 
         element = self._names[number]
         self._findings.add(kind, describe, key=self._key, element=_plain(element))
 
-    def _back(self, number: int) -> None:
-        def describe() -> Told:
-            read = self._read(int(self._of.last_resurrected[number]))
+    def _report_resurrected(self, number: int) -> None:
+        def describe() -> Description:
+            read = self._read(int(self._observations.last_resurrected[number]))
             gone = self._disappearance(number, read)
             how = "removed" if gone.f == "remove" else "read the set without"
             text = (
-                f"process {gone.process} {how} {value(_plain(element))} {at(answered_ns(gone))}, nobody can have added "
-                f"it again, and process {read.process}'s read, which began {at(read.invoke.time)}, saw it"
+                f"process {gone.process} {how} {value(_plain(element))} {at(completed_ns(gone))}, no add can have "
+                f"restored it, yet process {read.process}'s read, which began {at(read.invoke.time)}, saw it"
             )
             return text, (gone, read)
 
         element = self._names[number]
         self._findings.add("removed-but-seen", describe, key=self._key, element=_plain(element))
 
-    def _unexpected(self, element: Any, read: Operation) -> None:
-        def describe() -> Told:
-            text = (
-                f"process {read.process} saw {value(element)} {at(answered_ns(read))}, which nobody had added by then"
-            )
+    def _report_unexpected(self, element: Any, read: Operation) -> None:
+        def describe() -> Description:
+            text = f"process {read.process} saw {value(element)} {at(completed_ns(read))}, which had not been added"
             return text, (read,)
 
         self._findings.add("unexpected", describe, key=self._key, element=element)
 
-    def _twice(self, read: Operation) -> None:
-        def describe() -> Told:
+    def _report_duplicate(self, read: Operation) -> None:
+        def describe() -> Description:
             counts = Counter(map(canonical, read.value))
             name, often = counts.most_common(1)[0]
-            text = f"process {read.process}'s read, answered {at(answered_ns(read))}, has {value(_plain(name))}"
+            text = f"process {read.process}'s read {at(completed_ns(read))} contains {value(_plain(name))}"
             return f"{text} {times(often)}", (read,)
 
         self._findings.add("duplicated", describe, key=self._key)
 
-    # The operations that a finding rests on are looked up only for those that are described.
+    # Supporting operations are looked up only for the findings that are described.
 
     def _read(self, invoked: int) -> Operation:
-        return next(op for op in self._of.operations if op.invoked == invoked)
+        return next(op for op in self._observations.operations if op.invoked == invoked)
 
     def _evidence(self, number: int, read: Operation) -> Operation:
         """Returns the latest operation that proves the element existed before the read, preferring an add."""
         known = [op for op in self._before(read) if _has(op, self._names[number])]
-        return max(known, key=lambda op: (self._of.removes or op.f == "add", op.invoked))
+        return max(known, key=lambda op: (self._observations.removes or op.f == "add", op.invoked))
 
     def _disappearance(self, number: int, read: Operation) -> Operation:
         gone = [op for op in self._before(read) if _has_not(op, self._names[number])]
         return max(gone, key=lambda op: op.invoked)
 
     def _before(self, read: Operation) -> list[Operation]:
-        return [op for op in self._of.operations if op.returned < read.invoked and op.outcome is EventType.OK]
+        return [op for op in self._observations.operations if op.returned < read.invoked and op.outcome is EventType.OK]
 
 
 def _describe_evidence(known: Operation, element: Any) -> str:
     if known.f == "add":
         add = f"process {known.process}'s add of {value(known.value)}"
-        return f"{add} was acknowledged {at(answered_ns(known))}"
-    return f"process {known.process} saw {value(_plain(element))} {at(answered_ns(known))}"
+        return f"{add} was acknowledged {at(completed_ns(known))}"
+    return f"process {known.process} saw {value(_plain(element))} {at(completed_ns(known))}"
 
 
 def _has(op: Operation, element: Any) -> bool:

@@ -29,12 +29,12 @@ from raftstorm.checkers.history import PENDING, Operation
 Numbers = NDArray[np.int64]
 Scope = slice | Numbers
 NEVER: Final = -1
-NOTHING: Final = -2
+BEFORE_ALL: Final = -2
 """An index that sorts before all others, including NEVER."""
 NO_TIME: Final = -1
 
 
-class _Open(NamedTuple):
+class _OpenRead(NamedTuple):
     """A read that has begun: which elements it may contradict, and what was known about them then."""
 
     scope: Scope
@@ -42,7 +42,7 @@ class _Open(NamedTuple):
     absent_since: Numbers | None
 
 
-class Sightings:
+class SetObservations:
     """The observations of one set. Public arrays hold an event index for each element, or NEVER."""
 
     def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
@@ -69,9 +69,9 @@ class Sightings:
         """Reads that had an element twice."""
         self.removes = any(op.f == "remove" for op in self.operations)
         self._present_since, self._absent_since = np.full(size, NEVER), np.full(size, NEVER)
-        self._added_until, self._removed_until = np.full(size, NOTHING), np.full(size, NOTHING)
+        self._added_until, self._removed_until = np.full(size, BEFORE_ALL), np.full(size, BEFORE_ALL)
         self._started = 0
-        self._open: dict[int, _Open] = {}
+        self._open: dict[int, _OpenRead] = {}
         self._sweep(budget)
 
     def _sweep(self, budget: Budget) -> None:
@@ -114,7 +114,7 @@ class Sightings:
             number = self.numbers.get(canonical(op.value[0]), NEVER)
             scope = np.array([number] if number != NEVER else [], dtype=np.int64)
         gone = self._absent_since[scope].copy() if self.removes else None
-        self._open[op.invoked] = _Open(scope, self._present_since[scope].copy(), gone)
+        self._open[op.invoked] = _OpenRead(scope, self._present_since[scope].copy(), gone)
 
     def _read_completed(self, op: Operation) -> None:
         begun = self._open.pop(op.invoked)
@@ -133,14 +133,14 @@ class Sightings:
         if len(set(names)) < len(names):
             self.repeated.append(op)
         unexpected = (
-            (numbers == NEVER) | (self._added_until[numbers] == NOTHING) if len(self.numbers) else numbers == NEVER
+            (numbers == NEVER) | (self._added_until[numbers] == BEFORE_ALL) if len(self.numbers) else numbers == NEVER
         )
         for position in np.flatnonzero(unexpected).tolist():
             self.unexpected.setdefault(names[position], (elements[position], op))
         expected: Numbers = numbers[~unexpected]
         return expected
 
-    def _missing(self, op: Operation, begun: _Open, absent: NDArray[np.bool_]) -> None:
+    def _missing(self, op: Operation, begun: _OpenRead, absent: NDArray[np.bool_]) -> None:
         if not absent.any():
             return
         since, removed = begun.present_since, self._removed_until[begun.scope]
@@ -155,7 +155,7 @@ class Sightings:
             plain = _chosen(begun.scope, absent & ~missing)
             self._absent_since[plain] = np.maximum(self._absent_since[plain], op.invoked)
 
-    def _saw(self, op: Operation, begun: _Open, seen: Numbers) -> None:
+    def _saw(self, op: Operation, begun: _OpenRead, seen: Numbers) -> None:
         assert op.completion is not None
         if self.removes and begun.absent_since is not None:
             gone = np.full(len(self.numbers), NEVER)

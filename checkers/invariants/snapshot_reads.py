@@ -21,8 +21,8 @@ import numpy as np
 
 from raftstorm.checkers.history import Operation
 
-MOST_CYCLES: Final = 5
-STARTS: Final = 10
+MAX_CYCLES: Final = 5
+MAX_STARTS: Final = 10
 """How many reads of each strongly connected component are tried as the start of a shortest cycle."""
 
 
@@ -33,7 +33,7 @@ class Snapshot(NamedTuple):
     levels: Mapping[Hashable, int | float]
 
 
-class Order:
+class SnapshotGraph:
     """The graph: the first nodes are the snapshots, in order of invocation; helper nodes follow."""
 
     def __init__(self, snapshots: Sequence[Snapshot]) -> None:
@@ -94,9 +94,9 @@ class Order:
         successors: dict[int, list[int]] = defaultdict(list)
         for source, target in zip(self._sources, self._targets, strict=True):
             successors[source].append(target)
-        for component in components[:MOST_CYCLES]:
+        for component in components[:MAX_CYCLES]:
             reads = sorted(number for number in component if number < len(self._snapshots))
-            found = [self._cycle(start, successors, component) for start in reads[:STARTS]]
+            found = [self._cycle(start, successors, component) for start in reads[:MAX_STARTS]]
             yield [self._snapshots[number] for number in min(found, key=len)]
 
     def _components(self) -> list[set[int]]:
@@ -140,7 +140,7 @@ class Order:
         self._targets.append(target)
 
 
-def moved(before: Snapshot, after: Snapshot) -> Hashable | None:
+def advanced_object(before: Snapshot, after: Snapshot) -> Hashable | None:
     """Returns an object of which the second read saw a later version, or None."""
     common = before.levels.keys() & after.levels.keys()
     further = [name for name in common if before.levels[name] < after.levels[name]]

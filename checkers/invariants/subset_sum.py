@@ -1,4 +1,4 @@
-"""Which of some transfers add up to a change of balances: a subset sum in several dimensions, by bounded search.
+"""Finds transfers that add up to a change of balances: a bounded search for a multi-dimensional subset sum.
 
 There are two kinds of candidates. The transfers *in flight* while a read completed are few, and are candidates only
 for a short time. The *unknown* ones remain candidates forever, and there may be thousands; but one that happened
@@ -19,14 +19,14 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations, islice
 from typing import Final, NamedTuple
 
-MOST_STEPS: Final = 20_000
+MAX_STEPS: Final = 20_000
 """The step limit for searching all transfers."""
-FLYING_STEPS: Final = 2_000
+IN_FLIGHT_STEPS: Final = 2_000
 """The step limit for searching the transfers in flight."""
 NEAR_STEPS: Final = 300
 """The step limit for searching the transfers in flight plus one recent indeterminate transfer."""
-NEWEST: Final = 100
-MOST_SUBSETS: Final = 500
+MAX_RECENT: Final = 100
+MAX_SUBSETS: Final = 500
 """Choices of transfers in flight for which an indeterminate one is looked up."""
 
 Balances = dict[str, int]
@@ -68,7 +68,7 @@ def _move(balances: Balances, account: str, amount: int) -> None:
         balances.pop(account, None)
 
 
-class Unknowns:
+class IndeterminateTransfers:
     """The indeterminate transfers invoked so far, and which of them are assumed to have happened."""
 
     def __init__(self) -> None:
@@ -97,7 +97,7 @@ class Unknowns:
         """
         names = self._near(left, in_flight)
         if names is None:
-            chosen = choose(left, [*in_flight, *self._flips.values()], MOST_STEPS)
+            chosen = find_subset(left, [*in_flight, *self._flips.values()], MAX_STEPS)
             names = None if chosen is None else [name for name in chosen if name in self._flips]
         for name in names or ():
             self.flip(name)
@@ -105,14 +105,14 @@ class Unknowns:
 
     def _near(self, left: Balances, in_flight: Sequence[Change]) -> list[int] | None:
         """Looks for a solution that flips at most one indeterminate transfer."""
-        if _is_made_of(left, in_flight, FLYING_STEPS):
+        if _has_subset(left, in_flight, IN_FLIGHT_STEPS):
             return []
-        for chosen in islice(_subsets(in_flight), MOST_SUBSETS):
+        for chosen in islice(_subsets(in_flight), MAX_SUBSETS):
             names = self._one(_without(left, chosen))
             if names is not None:
                 return names
-        for flip in islice(reversed(self._flips.values()), NEWEST):
-            if _is_made_of(_without(left, [flip]), in_flight, NEAR_STEPS):
+        for flip in islice(reversed(self._flips.values()), MAX_RECENT):
+            if _has_subset(_without(left, [flip]), in_flight, NEAR_STEPS):
                 return [flip.name]
         return None
 
@@ -133,10 +133,10 @@ def _subsets(changes: Sequence[Change]) -> Iterator[tuple[Change, ...]]:
         yield from combinations(changes, size)
 
 
-def _is_made_of(left: Balances, changes: Sequence[Change], steps: int) -> bool:
+def _has_subset(left: Balances, changes: Sequence[Change], steps: int) -> bool:
     """Returns True if a subset that adds up to `left` is found within the step limit."""
     try:
-        return choose(left, changes, steps) is not None
+        return find_subset(left, changes, steps) is not None
     except Undecided:
         return False
 
@@ -148,7 +148,7 @@ def _without(left: Balances, changes: Sequence[Change]) -> Balances:
     return rest
 
 
-def choose(left: Balances, changes: Sequence[Change], steps: int = MOST_STEPS) -> frozenset[int] | None:
+def find_subset(left: Balances, changes: Sequence[Change], steps: int = MAX_STEPS) -> frozenset[int] | None:
     """Returns the names of changes that add up to `left`, or None. Raises Undecided at the step limit."""
     left = dict(left)
     chosen: list[int] = []

@@ -1,8 +1,8 @@
-"""Total queue: what goes in comes out, once. The order in which it comes out is not checked here.
+"""Checks that every enqueued element is dequeued once, in any order, like Jepsen's total-queue.
 
-- **Unexpected**: an element came out that nobody had put in by then.
-- **Duplicated**: an element came out more often than it can have been put in by then.
-- **Lost**: an element was put in (acknowledged) and never came out, although an operation that began afterwards found
+- **Unexpected**: a dequeued element had not been enqueued.
+- **Duplicated**: an element was dequeued more often than it can have been enqueued.
+- **Lost**: an acknowledged element was never dequeued, although an operation that began afterwards found
   the queue empty: a dequeue that returned nothing, or a drain. Without such an operation the element may still be in
   the queue, and the verdict is unknown.
 
@@ -14,10 +14,8 @@ the queue empty and began after its enqueue was acknowledged; every indeterminat
 is suitable. These sets are nested, so assigning them by deadline, earliest first, excuses as many as possible (Hall's
 theorem). If an element gets none, one of those with deadlines up to its own is certainly lost.
 
-At least once. Some queues redeliver an element if its consumer has not acknowledged
-it. Until then the element is invisible, so that a dequeue may
-return nothing though elements will come out later. There, duplicates are counted but allowed, and only a drain shows
-that nothing is left.
+Some queues redeliver an element that its consumer has not acknowledged, and hide it until then. With `at_least_once`,
+duplicates are therefore counted but allowed, and only a drain shows that the queue is empty.
 
 If an element was put in several times, as many dequeues as possible are assigned to the enqueues with the strictest
 conditions, which may excuse a loss but never invents one.
@@ -35,18 +33,17 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns, times
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Every enqueued element is dequeued exactly once, and nothing else is."
+GUARANTEE: Final = "Every enqueued element is dequeued exactly once, and nothing else is."
 AT_LEAST_ONCE: Final = "Every enqueued element is dequeued at least once, and nothing else is."
 
 
 class Missing(NamedTuple):
-    """An acknowledged enqueue whose element never came out, and the first operation after it that found the queue
-    empty."""
+    """An acknowledged enqueue that was never dequeued, and the first later operation that found the queue empty."""
 
     enqueue: Operation
     empty: Operation
@@ -83,8 +80,8 @@ class TotalQueue:
                 queue.empty = [op for op in queue.empty if op.f == "drain"]
                 tally["again"] = tally.get("again", 0) + sum(len(takers) - 1 for takers in queue.taken.values())
             _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)
-        promise = AT_LEAST_ONCE if self.at_least_once else PROMISE
-        return findings.result(self.name, promise, operations=checked, unknown=_unknown_reason(tally), **tally)
+        guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
+        return findings.result(self.name, guarantee, operations=checked, unknown=_unknown_reason(tally), **tally)
 
 
 def _unknown_reason(tally: dict[str, int]) -> str | None:
@@ -92,9 +89,7 @@ def _unknown_reason(tally: dict[str, int]) -> str | None:
         return "no enqueue was acknowledged and nothing was dequeued"
     if tally["unsettled"]:
         count = tally["unsettled"]
-        return (
-            f"{count:,} acknowledged element{'s' * (count > 1)} never came out, and the queue was not seen empty after"
-        )
+        return f"{count:,} acknowledged element{'s' * (count > 1)} may remain: the queue was not seen empty since"
     return None
 
 
@@ -144,18 +139,18 @@ def _check(key: str | None, queue: Queue, findings: Findings, tally: dict[str, i
     lost = list(_certainly_lost(missing, queue))
     tally["excused"] += len(missing) - len(lost)
     for one in lost:
-        _lost(findings, key, one)
+        _report_lost(findings, key, one)
 
 
 def _check_taken(
     key: str | None, enqueues: Sequence[Operation], takers: Sequence[Operation], findings: Findings
 ) -> None:
-    """The element must not come out for the n-th time before it was sent for the n-th time. Both lists are sorted."""
+    """Checks that an element's n-th dequeue does not precede its n-th enqueue. Both lists are sorted."""
     for number, taker in enumerate(takers):
         if number < len(enqueues) and enqueues[number].invoked < taker.returned:
             continue
         sent = [op for op in enqueues if op.invoked < taker.returned]
-        _too_often(findings, key, sent, takers[: number + 1])
+        _report_extra_dequeue(findings, key, sent, takers[: number + 1])
 
 
 class _EmptyObservations:
@@ -188,31 +183,33 @@ def _certainly_lost(missing: Sequence[Missing], queue: Queue) -> Iterator[Missin
             yield one
 
 
-def _lost(findings: Findings, key: str | None, one: Missing) -> None:
-    def describe() -> Told:
+def _report_lost(findings: Findings, key: str | None, one: Missing) -> None:
+    def describe() -> Description:
         put, saw = one.enqueue, one.empty
         emptied = "drained the queue" if saw.f == "drain" else "found the queue empty"
         text = (
-            f"process {put.process}'s enqueue of {value(put.value)} was acknowledged {at(answered_ns(put))}, the "
-            f"element never came out, and process {saw.process} {emptied} {at(answered_ns(saw))}"
+            f"process {put.process}'s enqueue of {value(put.value)} was acknowledged {at(completed_ns(put))}, the "
+            f"element was never dequeued, and process {saw.process} {emptied} {at(completed_ns(saw))}"
         )
         return text, (put, saw)
 
     findings.add("lost", describe, key=key, element=one.enqueue.value)
 
 
-def _too_often(findings: Findings, key: str | None, sent: Sequence[Operation], takers: Sequence[Operation]) -> None:
+def _report_extra_dequeue(
+    findings: Findings, key: str | None, sent: Sequence[Operation], takers: Sequence[Operation]
+) -> None:
     last = takers[-1]
     element = next((op.value for op in sent), None)
 
-    def describe() -> Told:
+    def describe() -> Description:
         if not sent:
-            return f"process {last.process} was given an element {at(answered_ns(last))} that nobody had put in", (
+            return f"process {last.process} dequeued an element {at(completed_ns(last))} that was never enqueued", (
                 last,
             )
         text = (
-            f"{value(element)} had been put in {times(len(sent))} at most when it came out {times(len(takers))}: the "
-            f"last time to process {last.process} {at(answered_ns(last))}"
+            f"{value(element)} was enqueued at most {times(len(sent))} but dequeued {times(len(takers))}, "
+            f"last by process {last.process} {at(completed_ns(last))}"
         )
         return text, (*sent, *takers)
 

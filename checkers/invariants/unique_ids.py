@@ -10,11 +10,11 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "No id is handed out twice."
+GUARANTEE: Final = "No id is generated twice."
 
 
 @dataclass(frozen=True)
@@ -29,10 +29,10 @@ class UniqueIds:
         for op in generated:
             other = first.setdefault((op.key, canonical(op.value)), op)
             if other is not op:
-                _twice(findings, other, op)
+                _report_duplicate(findings, other, op)
         return findings.result(
             self.name,
-            PROMISE,
+            GUARANTEE,
             operations=len(generated),
             unknown=None if generated else "no id was generated",
             asked_for=len(requests),
@@ -42,11 +42,11 @@ class UniqueIds:
         )
 
 
-def _twice(findings: Findings, one: Operation, other: Operation) -> None:
-    def describe() -> Told:
+def _report_duplicate(findings: Findings, one: Operation, other: Operation) -> None:
+    def describe() -> Description:
         text = (
-            f"process {one.process} was given the id {value(one.value)} {at(answered_ns(one))}, and process "
-            f"{other.process} was given it too {at(answered_ns(other))}"
+            f"process {one.process} received the id {value(one.value)} {at(completed_ns(one))}, and process "
+            f"{other.process} received it too {at(completed_ns(other))}"
         )
         return text, (one, other)
 

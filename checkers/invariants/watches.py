@@ -1,4 +1,4 @@
-"""Watches: every watcher gets the same events, in the same order, none missing, none twice.
+"""Checks that all watchers receive the same events in the same order, without gaps or duplicates.
 
 A watcher asks for everything written after an index, and gets events: an index, and what was written there. Nothing is
 guaranteed about where a response stops, so one response covers the range from the requested index to its last event. In
@@ -15,7 +15,7 @@ What is checked:
   written-twice);
 - a write that began after another had been acknowledged has a greater index (write-order).
 
-Values are written once. Nobody can miss an event if no watcher caught up: then the verdict is unknown.
+Values are written once. If no watcher caught up, events may have been missed unnoticed, so the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Findings, Told, answered_ns
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
-PROMISE: Final = "Every watcher gets the same events in the same order, none missing and none twice."
+GUARANTEE: Final = "All watchers receive the same events in the same order, without gaps or duplicates."
 WATCHES: Final = ("watch", "catch-up")
 BEGINNING: Final = float("-inf")
 """Sorts before every index."""
@@ -58,12 +58,18 @@ class WatchedEvents:
             budget.spend()
             feed = _Feed(key, operations, findings)
             feed.check()
-            answers += len(feed.answers)
+            answers += len(feed.responses)
             events += len(feed.known)
-            caught_up += sum(op.f == "catch-up" for op in feed.answers)
-        unknown = "nobody watched up to the end" if not caught_up else None if events else "nothing was written"
+            caught_up += sum(op.f == "catch-up" for op in feed.responses)
+        unknown = "no watcher caught up" if not caught_up else None if events else "nothing was written"
         return findings.result(
-            self.name, PROMISE, operations=answers, unknown=unknown, events=events, answers=answers, caught_up=caught_up
+            self.name,
+            GUARANTEE,
+            operations=answers,
+            unknown=unknown,
+            events=events,
+            answers=answers,
+            caught_up=caught_up,
         )
 
 
@@ -75,17 +81,17 @@ class _Feed:
         self._key = key
         self._findings = findings
         self._writes = [op for op in own if op.f == "write"]
-        self.answers = [op for op in own if op.f in WATCHES and op.outcome is EventType.OK]
+        self.responses = [op for op in own if op.f in WATCHES and op.outcome is EventType.OK]
         self.known: dict[int, Source] = {}
 
     def check(self) -> None:
         self._check_writes()
-        for op in self.answers:
+        for op in self.responses:
             self._check_order(op)
             self._check_same(op)
         self._check_origin()
         indexes = sorted(self.known)
-        for op in self.answers:
+        for op in self.responses:
             self._check_missing(op, indexes)
 
     def _check_writes(self) -> None:
@@ -111,7 +117,7 @@ class _Feed:
                 self._add(
                     "told-twice" if again else "out-of-order",
                     f"process {op.process}, watching {_start_text(op)}, received {value(received)} of index {index} "
-                    f"{at(answered_ns(op))}, after the event of index {last}",
+                    f"{at(completed_ns(op))}, after the event of index {last}",
                     op,
                 )
             seen.add(index)
@@ -139,7 +145,7 @@ class _Feed:
             source = self.known[index]
             write = written.get(canonical(source.value))
             if write is None or write.outcome is EventType.FAIL:
-                how = "which nobody wrote" if write is None else "whose write certainly failed"
+                how = "which was never written" if write is None else "whose write certainly failed"
                 self._add(
                     "invented-event",
                     f"index {index} has {value(source.value)} according to {_describe_source(source.operation)}, {how}",
@@ -169,14 +175,14 @@ class _Feed:
                 self._add(
                     "missed-event",
                     f"process {op.process}, watching {_start_text(op)} {_where(op)}, received {_up_to(received)} "
-                    f"{at(answered_ns(op))}, but not the write of {value(source.value)} at index {index}, as "
+                    f"{at(completed_ns(op))}, but not the write of {value(source.value)} at index {index}, as "
                     f"{_describe_source(source.operation)} shows",
                     source.operation,
                     op,
                 )
 
     def _add(self, kind: str, text: str, *operations: Operation) -> None:
-        def describe() -> Told:
+        def describe() -> Description:
             return text, operations
 
         self._findings.add(kind, describe, key=self._key)
@@ -227,8 +233,8 @@ def _highest_before(writes: Sequence[Operation]) -> Iterator[tuple[Operation, Op
 
 def _describe_source(op: Operation) -> str:
     if op.f == "write":
-        return f"the response to process {op.process}'s write of it {at(answered_ns(op))}"
-    return f"what process {op.process} received {at(answered_ns(op))}"
+        return f"the response to process {op.process}'s write of it {at(completed_ns(op))}"
+    return f"what process {op.process} received {at(completed_ns(op))}"
 
 
 def _up_to(received: Collection[int]) -> str:

@@ -15,6 +15,6 @@ Linearizability is compositional (Herlihy and Wing, 1990), so each key is checke
 
 from raftstorm.checkers.linearizability.actions import NotARegister
 from raftstorm.checkers.linearizability.checker import Linearizability
-from raftstorm.checkers.linearizability.register import RegisterResult, check_register
+from raftstorm.checkers.linearizability.register import check_register
 
-__all__ = ["Linearizability", "NotARegister", "RegisterResult", "check_register"]
+__all__ = ["Linearizability", "NotARegister", "check_register"]

@@ -9,8 +9,7 @@ Both algorithms use actions, so only this file decides what an outcome means:
   no state allows it (IMPOSSIBLE).
 - A compare-and-set from a value to the same value changes nothing: it is a read when ok, and proves nothing when info.
 
-One kind of object covers every sequential specification of a register that we have: read, write and compare-and-set
-(`read`, `write`, `cas`), and strings that can be appended to (`get`, `put`, `append`).
+Actions cover both registers (`read`, `write`, `cas`) and appendable strings (`get`, `put`, `append`).
 """
 
 from __future__ import annotations
@@ -86,7 +85,7 @@ def action(operation: Operation) -> Action | None:
         return _cas(operation)
     if f == "append" and isinstance(operation.value, str):
         return _make(operation, APPEND, operation.value)
-    raise NotARegister(operation.invoked, f"a register has no {f} of {operation.value!r}")
+    raise NotARegister(operation.invoked, f"a register does not support {f} of {operation.value!r}")
 
 
 def _make(operation: Operation, kind: Kind, value: object, expected: Value = None) -> Action:
@@ -110,7 +109,7 @@ def _cas(operation: Operation) -> Action | None:
     return _make(operation, CAS, pair[1], expected)
 
 
-def without_unseen(actions: Sequence[Action]) -> list[Action]:
+def drop_unobserved(actions: Sequence[Action]) -> list[Action]:
     """Drops indeterminate writes whose values are never observed. With appends, every value matters."""
     if any(action.kind == APPEND for action in actions):
         return list(actions)
@@ -118,16 +117,16 @@ def without_unseen(actions: Sequence[Action]) -> list[Action]:
     for action in actions:
         if not action.certain:
             unknown.setdefault(action.value, []).append(action)
-    todo = [need for action in actions if action.certain for need in needs(action)]
+    todo = [need for action in actions if action.certain for need in required_values(action)]
     kept: list[Action] = []
     while todo:
         found = unknown.pop(todo.pop(), ())
         kept += found
-        todo += [need for action in found for need in needs(action)]
+        todo += [need for action in found for need in required_values(action)]
     return sorted([*(a for a in actions if a.certain), *kept], key=lambda action: action.invoked)
 
 
-def needs(action: Action) -> tuple[Value, ...]:
+def required_values(action: Action) -> tuple[Value, ...]:
     """Returns the value that the register must hold for the action, if any."""
     if action.kind == READ:
         return (action.value,)

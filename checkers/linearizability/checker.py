@@ -9,15 +9,15 @@ from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.register import LONG, RegisterResult, check_long, check_short
-from raftstorm.checkers.linearizability.versioned_values import against_versions, without_versions
+from raftstorm.checkers.linearizability.register import LONG, check_long, check_short
+from raftstorm.checkers.linearizability.versioned_values import find_version_anomaly, without_versions
 from raftstorm.checkers.operation import Table
-from raftstorm.checkers.per_key import Certified, KeyAnswer, by_key, together
+from raftstorm.checkers.per_key import Certified, KeyOutcome, KeyResult, by_key, merge_key_results
 from raftstorm.checkers.verdict import Verdict
 
 VERSIONS: Final = "the order of versions"
 KeyAndOperations = tuple[str | None, Sequence[Operation]]
-Answers = dict[str | None, RegisterResult | None]
+KeyResults = dict[str | None, KeyResult | None]
 """The result for each key, or None if it timed out."""
 
 
@@ -37,12 +37,12 @@ class Linearizability:
         operations = recording.history.operations
         plain = without_versions(operations)
         if plain is None and isinstance(operations, Table):
-            return together(self.name, self._check_table(operations, budget))
-        return together(
+            return merge_key_results(self.name, self._check_table(operations, budget))
+        return merge_key_results(
             self.name, self._check_each_key(operations if plain is None else plain, plain is not None, budget)
         )
 
-    def _check_each_key(self, operations: Sequence[Operation], versions: bool, budget: Budget) -> Answers:
+    def _check_each_key(self, operations: Sequence[Operation], versions: bool, budget: Budget) -> KeyResults:
         keys = by_key(operations)
         results = dict.fromkeys(keys) | _check_long_keys(keys, self.initial, budget)
         rest = [(key, tuple(operations)) for key, operations in keys.items() if results[key] is None]
@@ -52,41 +52,39 @@ class Linearizability:
             results = {key: _with_versions(key_result, keys[key], self.initial) for key, key_result in results.items()}
         return results
 
-    def _check_table(self, operations: Table, budget: Budget) -> Mapping[str | None, KeyAnswer | None]:
+    def _check_table(self, operations: Table, budget: Budget) -> Mapping[str | None, KeyOutcome | None]:
         """Checks most keys in vectorised batches, and the rest one by one."""
         import numpy as np  # already loaded for a Table
 
         from raftstorm.checkers.columns import Operations
-        from raftstorm.checkers.linearizability.many_keys import fine_keys
+        from raftstorm.checkers.linearizability.many_keys import check_in_batches
 
         assert isinstance(operations, Operations)
         names = operations.key_names()
         if len(names) == 1:
             return self._check_each_key(operations, False, budget)
-        valid = fine_keys(operations, self.initial, budget)
+        valid = check_in_batches(operations, self.initial, budget)
         single = np.ones(len(operations.keys), np.bool_)
         single[list(valid)] = False
         rest = self._check_each_key(operations.take(np.flatnonzero(single[operations.key])), False, budget)
         return {name: valid[number] if number in valid else rest[name] for number, name in names.items()}
 
 
-def _check_long_keys(keys: Mapping[str | None, Sequence[Operation]], initial: Any, budget: Budget) -> Answers:
+def _check_long_keys(keys: Mapping[str | None, Sequence[Operation]], initial: Any, budget: Budget) -> KeyResults:
     """Checks long registers in this process, which is faster than sending them to workers."""
     long = {key: operations for key, operations in keys.items() if len(operations) >= LONG}
     return {key: check_long(operations, initial, budget) for key, operations in long.items()}
 
 
-def _with_versions(
-    key_result: RegisterResult | None, operations: Sequence[Operation], initial: Any
-) -> RegisterResult | None:
+def _with_versions(key_result: KeyResult | None, operations: Sequence[Operation], initial: Any) -> KeyResult | None:
     """Prefers a version anomaly if there is one: it is short, and values alone may not reveal it."""
-    anomaly = against_versions(operations, initial)
+    anomaly = find_version_anomaly(operations, initial)
     if anomaly is None:
         return key_result
-    return RegisterResult(Verdict.INVALID, VERSIONS, "responses include versions", len(operations), anomalies=[anomaly])
+    return KeyResult(Verdict.INVALID, VERSIONS, "responses include versions", len(operations), anomalies=[anomaly])
 
 
-def _check_key(item: KeyAndOperations, initial: Any, seconds_left: Callable[[], float]) -> RegisterResult | None:
+def _check_key(item: KeyAndOperations, initial: Any, seconds_left: Callable[[], float]) -> KeyResult | None:
     """Checks one key, or returns None on timeout."""
     try:
         result = check_short(item[1], initial, Budget(seconds_left=seconds_left))

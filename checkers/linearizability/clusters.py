@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value
-from raftstorm.checkers.linearizability.outcome import Contradiction
+from raftstorm.checkers.linearizability.outcome import Violation
 
 
 class Ambiguous(Exception):
@@ -35,7 +35,7 @@ class Clusters:
     """The clusters of a register, and the contradictions that do not depend on timing. Raises Ambiguous."""
 
     def __init__(self, actions: Sequence[Action], initial: Value) -> None:
-        self.contradictions: list[Contradiction] = []
+        self.violations: list[Violation] = []
         self._root = Cluster(None)
         self._by_value: dict[Value, Cluster] = {initial: self._root}
         """The cluster of each observed value, and of the initial value."""
@@ -52,13 +52,13 @@ class Clusters:
             if cluster.writer is None or cluster.writer.kind != CAS:
                 yield list(self._chain(cluster))
 
-    def cycle(self, chains: Sequence[Sequence[Cluster]]) -> Contradiction | None:
+    def cycle(self, chains: Sequence[Sequence[Cluster]]) -> Violation | None:
         """Finds compare-and-sets that form a cycle, which are those that no chain reaches."""
         reached = {id(cluster) for chain in chains for cluster in chain}
         start = next((cluster for cluster in self._by_value.values() if id(cluster) not in reached), None)
         if start is None:
             return None
-        return Contradiction([action for cluster in self._chain(start) for action in cluster.members()[:2]])
+        return Violation([action for cluster in self._chain(start) for action in cluster.members()[:2]])
 
     def proof(self, cluster: Cluster) -> Iterator[Action]:
         """Yields actions that prove that the cluster's writer happened."""
@@ -91,7 +91,7 @@ class Clusters:
             elif kind == CAS and action.certain:
                 self._replace(action)
             elif kind == IMPOSSIBLE:
-                self.contradictions.append(Contradiction([action]))
+                self.violations.append(Violation([action]))
         while self._unknown_cas:
             self._replace(self._unknown_cas.pop()[0])
 
@@ -112,7 +112,7 @@ class Clusters:
     def _create_cluster(self, observer: Action, value: Value, writer: Action | None) -> Cluster:
         cluster = self._by_value[value] = Cluster(writer)
         if writer is None:
-            self.contradictions.append(Contradiction([observer, *self._observers_of(observer)]))
+            self.violations.append(Violation([observer, *self._observers_of(observer)]))
         elif writer.kind == CAS and not writer.certain:
             self._unknown_cas.append((writer, cluster))
         return cluster
@@ -123,7 +123,7 @@ class Clusters:
         cluster.successor = cas
         if other is not None:
             both = [other, *self._observers_of(other), cas, *self._observers_of(cas)]
-            self.contradictions.append(Contradiction(both))
+            self.violations.append(Violation(both))
 
     def _observers_of(self, action: Action) -> Iterator[Action]:
         """Yields the actions that prove that an indeterminate action took effect."""

@@ -12,11 +12,11 @@ import msgspec
 import numpy as np
 
 from raftstorm.checkers.canonical import canonical
-from raftstorm.checkers.columns import FAIL, INFO, NONE, OK, Column, Mask, Names, NotWhole, Operations
+from raftstorm.checkers.columns import FAIL, INFO, NONE, OK, Column, Interner, Mask, NonIntegerValue, Operations
 from raftstorm.checkers.history import PENDING, READS
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Value
-from raftstorm.checkers.linearizability.integer_codes import WholeNumbers
-from raftstorm.checkers.lines import ABSENT, ALONE
+from raftstorm.checkers.linearizability.integer_codes import IntegerCodes
+from raftstorm.checkers.lines import ABSENT, SCALAR
 
 WRITES: Final = ("write", "put")
 _PLAIN: Final = frozenset((int, str, type(None)))
@@ -42,7 +42,7 @@ class ActionColumns:
     invoked: Column
     returned: Column
     row: Column
-    values: Names | WholeNumbers
+    values: Interner | IntegerCodes
 
     def __len__(self) -> int:
         return len(self.kind)
@@ -59,11 +59,11 @@ class ActionColumns:
             self.values,
         )
 
-    def needs(self) -> Column:
+    def required_values(self) -> Column:
         """Returns the value that each action requires, or NONE."""
         return np.where(self.kind == READ, self.value, np.where(self.kind == CAS, self.expected, NONE))
 
-    def beginning(self, end: int) -> ActionColumns:
+    def prefix(self, end: int) -> ActionColumns:
         """Returns the prefix up to event `end`, in which operations still open are indeterminate."""
         open_then = self.certain & (self.returned > end)
         silent = open_then & ((self.kind == READ) | (self.kind == IMPOSSIBLE))
@@ -78,47 +78,47 @@ def action_columns(operations: Operations, initial: Value) -> ActionColumns | No
     if not (operations.with_f(*known) | (operations.outcome == FAIL)).all():
         return None
     for reader in _IntegerReader, _GenericReader:
-        with contextlib.suppress(NotWhole):
+        with contextlib.suppress(NonIntegerValue):
             return _ColumnBuilder(operations, reader(operations, initial)).columns()
     return None
 
 
 class _IntegerReader:
-    """Reads integer and null values directly from arrays. Raises NotWhole for any other value."""
+    """Reads integer and null values directly from arrays. Raises NonIntegerValue for any other value."""
 
     def __init__(self, operations: Operations, initial: Value) -> None:
         self._operations, self._initial = operations, initial
 
     def scalars(self, rows: Column) -> Column:
-        return _scalars(*self._operations.whole_values(rows))
+        return _scalars(*self._operations.integer_values(rows))
 
     def pairs(self, rows: Column) -> tuple[Column, Column]:
-        first, second = self._operations.whole_values(rows)
-        if (second == ALONE).any():
-            raise NotWhole
+        first, second = self._operations.integer_values(rows)
+        if (second == SCALAR).any():
+            raise NonIntegerValue
         return first, second
 
     def actuals(self, rows: Column) -> tuple[Mask, Column]:
-        first, second = self._operations.whole_actuals(rows)
+        first, second = self._operations.integer_actuals(rows)
         present = first != ABSENT
         return present, _scalars(first[present], second[present])
 
-    def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, WholeNumbers]:
-        values = WholeNumbers(self._initial, (value, expected))
+    def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, IntegerCodes]:
+        values = IntegerCodes(self._initial, (value, expected))
         return values.numbers(value), values.numbers(expected), values
 
 
 def _scalars(first: Column, second: Column) -> Column:
-    if (second != ALONE).any():
-        raise NotWhole
+    if (second != SCALAR).any():
+        raise NonIntegerValue
     return first
 
 
 class _GenericReader:
-    """Reads values of all kinds, and numbers them as they come. Raises NotWhole for a cas whose value is not a pair."""
+    """Reads and interns values of any type. Raises NonIntegerValue for a cas whose value is not a pair."""
 
     def __init__(self, operations: Operations, initial: Value) -> None:
-        self._operations, self._values = operations, Names(initial)
+        self._operations, self._values = operations, Interner(initial)
 
     def scalars(self, rows: Column) -> Column:
         return self._numbers(self._operations.values(rows))
@@ -126,7 +126,7 @@ class _GenericReader:
     def pairs(self, rows: Column) -> tuple[Column, Column]:
         pairs = self._operations.values(rows)
         if not {list, tuple}.issuperset(map(type, pairs)) or not {2}.issuperset(map(len, pairs)):
-            raise NotWhole
+            raise NonIntegerValue
         return self._numbers(list(map(itemgetter(0), pairs))), self._numbers(list(map(itemgetter(1), pairs)))
 
     def actuals(self, rows: Column) -> tuple[Mask, Column]:
@@ -134,7 +134,7 @@ class _GenericReader:
         present = np.fromiter((actual is not msgspec.UNSET for actual in actuals), np.bool_, len(rows))
         return present, self._numbers([actual for actual in actuals if actual is not msgspec.UNSET])
 
-    def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, Names]:
+    def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, Interner]:
         return value, expected, self._values
 
     def _numbers(self, values: Sequence[Any]) -> Column:
@@ -144,7 +144,7 @@ class _GenericReader:
 
 
 class _ColumnBuilder:
-    """Builds the action columns. The constructor propagates NotWhole from the reader."""
+    """Builds the action columns. The constructor propagates NonIntegerValue from the reader."""
 
     def __init__(self, operations: Operations, reader: _IntegerReader | _GenericReader) -> None:
         self._operations = operations
@@ -183,5 +183,5 @@ class _ColumnBuilder:
         returned = np.where(self._ok, operations.returned, PENDING)
         known = operations.outcome != INFO
         value, expected, values = self._reader.numbered(self._value, self._expected)
-        everything = ActionColumns(self._kind, value, expected, known, operations.invoked, returned, rows, values)
-        return everything.take(np.flatnonzero(self._kind != _IRRELEVANT))
+        all_actions = ActionColumns(self._kind, value, expected, known, operations.invoked, returned, rows, values)
+        return all_actions.take(np.flatnonzero(self._kind != _IRRELEVANT))

@@ -28,15 +28,15 @@ class Order:
     """A linearization, whose rows are sorted on demand."""
 
     actions: ActionColumns
-    home: Column
+    node_of: Column
     """The node of each action, NONE for one that never happened."""
-    place: Column
+    position: Column
     """The position of each node in the order."""
 
     def rows(self) -> Column:
-        happened = np.flatnonzero(self.home != NONE)
+        happened = np.flatnonzero(self.node_of != NONE)
         read = self.actions.kind[happened] == READ
-        return happened[np.argsort(2 * self.place[self.home[happened]] + read, kind="stable")]
+        return happened[np.argsort(2 * self.position[self.node_of[happened]] + read, kind="stable")]
 
 
 @dataclass(frozen=True)
@@ -49,23 +49,23 @@ class Suspects:
 def decide(actions: ActionColumns) -> Order | Suspects:
     """Decides linearizability. Raises Ambiguous if an observed value may have several writers."""
     seen = _Observations(actions)
-    seen.refuse_ambiguous()
-    violation = seen.contradiction()
+    seen.reject_ambiguous()
+    violation = seen.find_violation()
     if violation is not None:
         return violation
     blocks = _Blocks(actions, seen)
-    violation = blocks.on_cycle() or blocks.inside() or blocks.between()
-    return violation or Order(actions, blocks.home, blocks.positions())
+    violation = blocks.on_cycle() or blocks.check_within() or blocks.check_between()
+    return violation or Order(actions, blocks.node_of, blocks.positions())
 
 
-def odd(actions: ActionColumns) -> Column:
+def problem_rows(actions: ActionColumns) -> Column:
     """Returns rows involved in a violation or an ambiguous value; there are none exactly if `decide` finds an order.
 
     One call reports many independent problems, but removing them may reveal more.
     """
     seen = _Observations(actions)
-    rows = seen.odd()
-    return rows if len(rows) else _Blocks(actions, seen).odd()
+    rows = seen.problem_rows()
+    return rows if len(rows) else _Blocks(actions, seen).problem_rows()
 
 
 class _Observations:
@@ -79,7 +79,7 @@ class _Observations:
         """The first writer of each value, or NONE."""
         self.writer[actions.value[writes][::-1]] = writes[::-1]
         self.seen = np.zeros(len(actions.values), np.bool_)
-        self._needs = actions.needs()
+        self._needs = actions.required_values()
         self.seen[self._needs[actions.certain & (self._needs != NONE)]] = True
         self._observe_through_indeterminate()
         self._ambiguous = self.seen & (self._times > 1)
@@ -101,7 +101,7 @@ class _Observations:
                 self.seen[expected] = True
                 todo.append(expected)
 
-    def refuse_ambiguous(self) -> None:
+    def reject_ambiguous(self) -> None:
         """Raises Ambiguous if an observed value may have several writers."""
         ambiguous = self._ambiguous
         if not ambiguous.any():
@@ -111,7 +111,7 @@ class _Observations:
         value = self._needs[observers[0]] if len(observers) else np.flatnonzero(ambiguous)[0]
         raise Ambiguous(self._actions.values.all()[value])
 
-    def contradiction(self) -> Suspects | None:
+    def find_violation(self) -> Suspects | None:
         """Finds an impossible action, a value without a writer, or a value that was replaced twice."""
         actions = self._actions
         impossible = np.flatnonzero(actions.kind == IMPOSSIBLE)
@@ -133,10 +133,10 @@ class _Observations:
         twice: Mask = np.bincount(self._actions.expected[self.cas], minlength=len(self._actions.values)) > 1
         return twice
 
-    def odd(self) -> Column:
+    def problem_rows(self) -> Column:
         """Returns the rows of impossible actions, and of those that require an ambiguous or invalid value."""
-        odd, needs = self._ambiguous | self._missing() | self._replaced(), self._needs
-        rows: Column = np.flatnonzero(((needs != NONE) & odd[needs]) | (self._actions.kind == IMPOSSIBLE))
+        suspect, needs = self._ambiguous | self._missing() | self._replaced(), self._needs
+        rows: Column = np.flatnonzero(((needs != NONE) & suspect[needs]) | (self._actions.kind == IMPOSSIBLE))
         return rows
 
     def _linked(self, value: int) -> Suspects:
@@ -160,24 +160,26 @@ class _Observations:
 
 
 class _Blocks:
-    """Steps 3 to 5: orders the blocks. Every column except `home` is indexed by node."""
+    """Steps 3 to 5: orders the blocks. Every column except `node_of` is indexed by node."""
 
     def __init__(self, actions: ActionColumns, seen: _Observations) -> None:
         self._actions = actions
         node_of_value = seen.node_of_value()
         read = actions.kind == READ
-        self.home = np.where(read, node_of_value[actions.value], np.where(seen.happened, np.arange(len(actions)), NONE))
+        self.node_of = np.where(
+            read, node_of_value[actions.value], np.where(seen.happened, np.arange(len(actions)), NONE)
+        )
         self._previous = np.full(len(actions) + 1, NONE)
         self._previous[seen.cas] = node_of_value[actions.expected[seen.cas]]
         self._nodes = np.append(np.flatnonzero(~read & seen.happened), len(actions))
-        self._first, self._depth, self._cyclic = _follow(self._previous)
-        self._begun = np.append(actions.invoked, BEFORE_ALL)
-        self._ended = np.append(actions.returned, BEFORE_ALL)
+        self._first, self._depth, self._cyclic = _follow_chains(self._previous)
+        self._invoked = np.append(actions.invoked, BEFORE_ALL)
+        self._returned = np.append(actions.returned, BEFORE_ALL)
         rows = np.flatnonzero(read)
         self._reads_end = np.full(len(actions) + 1, AFTER_ALL)
-        np.minimum.at(self._reads_end, self.home[rows], actions.returned[rows])
+        np.minimum.at(self._reads_end, self.node_of[rows], actions.returned[rows])
         self._reads_begin = np.full(len(actions) + 1, BEFORE_ALL)
-        self._reads_begin[self.home[rows]] = actions.invoked[rows]  # Rows ascend, so the latest wins.
+        self._reads_begin[self.node_of[rows]] = actions.invoked[rows]  # Rows ascend, so the latest wins.
         self._sort()
 
     def _sort(self) -> None:
@@ -186,14 +188,14 @@ class _Blocks:
         self._sorted = nodes = nodes[np.lexsort((self._depth[nodes], self._first[nodes]))]
         first = self._first[nodes]
         self._starts = np.flatnonzero(np.append(True, first[1:] != first[:-1]))
-        self._f = np.minimum.reduceat(np.minimum(self._ended, self._reads_end)[nodes], self._starts)
-        self._s = np.maximum.reduceat(np.maximum(self._begun, self._reads_begin)[nodes], self._starts)
+        self._f = np.minimum.reduceat(np.minimum(self._returned, self._reads_end)[nodes], self._starts)
+        self._s = np.maximum.reduceat(np.maximum(self._invoked, self._reads_begin)[nodes], self._starts)
 
     def on_cycle(self) -> Suspects | None:
         cyclic = self._cyclic
-        return Suspects(np.flatnonzero(np.append(cyclic, False)[self.home])) if cyclic.any() else None
+        return Suspects(np.flatnonzero(np.append(cyclic, False)[self.node_of])) if cyclic.any() else None
 
-    def odd(self) -> Column:
+    def problem_rows(self) -> Column:
         """Returns the rows on compare-and-set cycles if there are any, and otherwise those that fail step 3 or 5."""
         if self._cyclic.any():
             return np.flatnonzero(self._cyclic)
@@ -201,10 +203,10 @@ class _Blocks:
         crossing = by_position[1:][self._f[by_position][1:] < np.maximum.accumulate(self._s[by_position])[:-1]]
         return np.append(self._late(), self._sorted[self._starts[crossing]])
 
-    def inside(self) -> Suspects | None:
+    def check_within(self) -> Suspects | None:
         """Step 3: checks real-time order within each block."""
         late = self._late()
-        return self._whole(self._first[late[:1]]) if len(late) else None
+        return self._block_rows(self._first[late[:1]]) if len(late) else None
 
     def _late(self) -> Column:
         """Finds nodes with an action that returned before an earlier group's invocation, using a running maximum per
@@ -213,14 +215,14 @@ class _Blocks:
         nodes = self._sorted
         block = np.repeat(np.arange(len(self._starts)), np.diff(np.append(self._starts, len(nodes))))
         lift = block * (int(self._s.max()) + 2)
-        last = np.maximum(self._begun, self._reads_begin)[nodes] + lift
+        last = np.maximum(self._invoked, self._reads_begin)[nodes] + lift
         before = np.append(BEFORE_ALL, np.maximum.accumulate(last)[:-1]) - lift
-        late = (self._ended[nodes] < before) & (nodes != len(self._actions))
-        late |= self._reads_end[nodes] < np.maximum(before, self._begun[nodes])
+        late = (self._returned[nodes] < before) & (nodes != len(self._actions))
+        late |= self._reads_end[nodes] < np.maximum(before, self._invoked[nodes])
         found: Column = nodes[late]
         return found
 
-    def between(self) -> Suspects | None:
+    def check_between(self) -> Suspects | None:
         """Step 5: checks real-time order between blocks."""
         by_position = self._by_position()
         f, s = self._f[by_position], self._s[by_position]
@@ -230,7 +232,7 @@ class _Blocks:
             return None
         later = int(violation[0]) + 1
         pair = by_position[[int(np.argmax(s[:later])), later]]
-        return self._whole(self._first[self._sorted[self._starts[pair]]])
+        return self._block_rows(self._first[self._sorted[self._starts[pair]]])
 
     def positions(self) -> Column:
         """Returns each node's position in the linearization."""
@@ -238,19 +240,19 @@ class _Blocks:
         sizes = np.diff(np.append(self._starts, len(self._sorted)))
         begins = np.empty(len(sizes), np.int64)
         begins[by_position] = np.cumsum(sizes[by_position]) - sizes[by_position]
-        place = np.full(len(self._actions) + 1, NONE)
-        place[self._sorted] = np.repeat(begins - self._starts, sizes) + np.arange(len(self._sorted))
-        return place
+        node_positions = np.full(len(self._actions) + 1, NONE)
+        node_positions[self._sorted] = np.repeat(begins - self._starts, sizes) + np.arange(len(self._sorted))
+        return node_positions
 
     def _by_position(self) -> Column:
         return np.argsort(np.minimum(self._f, self._s), kind="stable")
 
-    def _whole(self, blocks: Column) -> Suspects:
-        home = self.home
+    def _block_rows(self, blocks: Column) -> Suspects:
+        home = self.node_of
         return Suspects(np.flatnonzero((home != NONE) & np.isin(self._first[home], blocks)))
 
 
-def _follow(previous: Column) -> tuple[Column, Column, Mask]:
+def _follow_chains(previous: Column) -> tuple[Column, Column, Mask]:
     """Returns each row's chain head, its distance from it, and whether it is on a cycle, by pointer doubling."""
     rows = np.arange(len(previous))
     back = np.where(previous == NONE, rows, previous)

@@ -25,36 +25,38 @@ from itertools import pairwise
 from typing import Any
 
 from raftstorm.checkers.canonical import canonical
-from raftstorm.checkers.counterexample import MOST_TOLD, Case, Story, at_most, listed, together
+from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, at_most, join_and, join_limited
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability import operation_text as words
-from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value, needs
-from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
-from raftstorm.checkers.linearizability.prefix_states import Known
-from raftstorm.checkers.linearizability.shrink import Shrunk
+from raftstorm.checkers.linearizability import operation_text as fmt
+from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value, required_values
+from raftstorm.checkers.linearizability.live_values import UNOBSERVED
+from raftstorm.checkers.linearizability.prefix_states import PrefixStates
+from raftstorm.checkers.linearizability.shrink import Counterexample
 from raftstorm.checkers.verdict import Anomaly
 
 
-def explain(shrunk: Shrunk, operations: Sequence[Operation], everything: Sequence[Action], initial: Any) -> Anomaly:
-    """Builds the anomaly for one key. `everything` holds the actions of all `operations`.
+def explain(
+    counterexample: Counterexample, operations: Sequence[Operation], all_actions: Sequence[Action], initial: Any
+) -> Anomaly:
+    """Builds the anomaly for one key. `all_actions` holds the actions of all `operations`.
 
     The details contain `minimal` (False if shrinking was cut short), `also_told_of` (other operations in the text),
     `possible_writes` (other writes of the observed values), `cut` (see shrink_suffix.py) and `known` (see
     prefix_states.py).
     """
-    case = _Case(shrunk, operations, everything, initial)
+    case = _Case(counterexample, operations, all_actions, initial)
     kind, text, also = case.describe()
     return Anomaly(
         kind=kind,
         text=text,
-        operations=[action.invoked for action in shrunk.core],
+        operations=[action.invoked for action in counterexample.core],
         key=operations[0].key,
         details={
-            "minimal": shrunk.minimal,
+            "minimal": counterexample.minimal,
             "also_told_of": [op.invoked for op in also],
-            "possible_writes": [action.invoked for action in shrunk.context[:MOST_TOLD]],
-            "cut": shrunk.cut,
+            "possible_writes": [action.invoked for action in counterexample.context[:MAX_DESCRIBED]],
+            "cut": counterexample.cut,
             "known": case.known(),
         },
     )
@@ -62,17 +64,17 @@ def explain(shrunk: Shrunk, operations: Sequence[Operation], everything: Sequenc
 
 @dataclass(frozen=True)
 class _Case(Case[Action]):
-    shrunk: Shrunk
-    everything: Sequence[Action]
+    counterexample: Counterexample
+    all_actions: Sequence[Action]
     initial: Any
 
     def known(self) -> dict[str, Any] | None:
-        known = self.shrunk.known
+        known = self.counterexample.known
         if known is None:
             return None
         situations = [
             {
-                **({} if each.held == NOBODY_CARES else {"held": self._as_recorded(each.held)}),
+                **({} if each.held == UNOBSERVED else {"held": self._as_recorded(each.held)}),
                 "happened": sorted(each.happened),
                 "perhaps": sorted(each.perhaps),
             }
@@ -82,142 +84,145 @@ class _Case(Case[Action]):
 
     def _as_recorded(self, value: Value) -> Any:
         """Converts a canonical value back to its recorded form, if the counterexample observes it."""
-        return next((words.needed(self.op(action)) for action in self.core if value in needs(action)), value)
+        return next(
+            (fmt.observed_value(self.op(action)) for action in self.core if value in required_values(action)), value
+        )
 
-    def describe(self) -> Story:
-        if self.shrunk.known is not None:
-            return self._from_known(self.shrunk.known)
+    def describe(self) -> Description:
+        if self.counterexample.known is not None:
+            return self._from_known(self.counterexample.known)
         if len(self.core) == 1:
             return self._single_operation(self.core[0])
         if all(action.kind == CAS for action in self.core):
             return self._compare_and_sets()
         return self._stale_value() or self._generic()
 
-    def _from_known(self, known: Known) -> Story:
+    def _from_known(self, known: PrefixStates) -> Description:
         """Describes the counterexample using the facts common to all possible states."""
         held = {each.held for each in known.situations}
-        gone = list(dict.fromkeys(value for a in self.core for value in needs(a) if value not in held))
-        latest = self._seen_instead(known.event, gone)
+        excluded = list(dict.fromkeys(value for a in self.core for value in required_values(a) if value not in held))
+        latest = self._seen_instead(known.event, excluded)
         facts = f"given all responses up to {self._time(known.event)}, "
-        seen = f" ({words.had_done(latest[0])})" if latest else ""
-        facts += f"{self._excluded_values(gone)}{seen}; " if gone else ""
+        seen = f" ({fmt.past_perfect(latest[0])})" if latest else ""
+        facts += f"{self._excluded_values(excluded)}{seen}; " if excluded else ""
         happened = frozenset.intersection(*(each.happened for each in known.situations))
-        effects = [words.deed(self.by_index[at]) for at in sorted(happened)]
-        facts += f"{listed(effects)} had taken effect; " if effects else ""
-        parts = listed([words.between(self.op(action)) for action in self.core])
+        effects = [fmt.noun_phrase(self.by_index[at]) for at in sorted(happened)]
+        facts += f"{join_limited(effects)} had taken effect; " if effects else ""
+        parts = join_limited([fmt.with_interval(self.op(action)) for action in self.core])
         these = "this operation" if len(self.core) == 1 else "these operations"
         text = f"{facts}from that state, no valid order exists for {these}: {parts}"
         return "not-linearizable", text, latest
 
-    def _excluded_values(self, gone: Sequence[Value]) -> str:
-        parts = [words.value(self._as_recorded(value)) for value in gone]
+    def _excluded_values(self, excluded: Sequence[Value]) -> str:
+        parts = [fmt.value(self._as_recorded(value)) for value in excluded]
         return (
             f"{parts[0]} cannot have been the value"
             if len(parts) == 1
-            else f"none of {', '.join(parts[:MOST_TOLD])} can have been the value"
+            else f"none of {', '.join(parts[:MAX_DESCRIBED])} can have been the value"
         )
 
-    def _seen_instead(self, event: int, gone: Sequence[Value]) -> Sequence[Operation]:
+    def _seen_instead(self, event: int, excluded: Sequence[Value]) -> Sequence[Operation]:
         """Returns the latest operation completed before `event` that wrote or observed a different value."""
-        others = [a for a in self.everything if a.returned < event and a.kind != APPEND and a.value not in gone]
-        return [self.op(max(others, key=lambda action: action.invoked))] if gone and others else []
+        others = [a for a in self.all_actions if a.returned < event and a.kind != APPEND and a.value not in excluded]
+        return [self.op(max(others, key=lambda action: action.invoked))] if excluded and others else []
 
     def _time(self, event: int) -> str:
         events = (each for op in self.operations for each in (op.invoke, op.completion) if each is not None)
         return next(f"{each.time / 1e9:.3f} s" for each in events if each.index == event)
 
-    def _single_operation(self, action: Action) -> Story:
+    def _single_operation(self, action: Action) -> Description:
         op = self.op(action)
         if action.kind == IMPOSSIBLE:
-            text = f"{words.deed(op)} reported a mismatch {_known(op)}, but saw {words.value(op.value[0])}"
+            text = f"{fmt.noun_phrase(op)} reported a mismatch {_completed_at(op)}, but saw {fmt.value(op.value[0])}"
             return "cas-refused-match", text, ()
-        if not needs(action):
+        if not required_values(action):
             return self._generic()
-        value = needs(action)[0]
+        value = required_values(action)[0]
         writers = self._writers(value)
         if self._appended:
-            text = f"{words.did(op)}, which the operations invoked by then cannot have produced"
+            text = f"{fmt.past_tense(op)}, which the operations invoked by then cannot have produced"
             return "read-of-never-written-value", text + self._initial_hint(action, value), ()
         if writers and writers[0].invoked < action.returned:
             return self._generic()
         return self._never_written(action, value, writers)
 
-    def _never_written(self, action: Action, value: Value, writers: Sequence[Operation]) -> Story:
+    def _never_written(self, action: Action, value: Value, writers: Sequence[Operation]) -> Description:
         """Describes a read of a value that had not been written. Any `writers` were invoked after it."""
         op = self.op(action)
         sent = [each for each in self.operations if each.invoked < action.returned]
         failed = [each for each in sent if each.outcome is EventType.FAIL and _would_write(each, value)]
         if failed:
-            text = f"{words.did(op)}, but {words.deed(failed[0])}, which "
-            text += f"{words.sent(failed[0])}, certainly failed"
+            text = f"{fmt.past_tense(op)}, but {fmt.noun_phrase(failed[0])}, which "
+            text += f"{fmt.sent(failed[0])}, certainly failed"
             return "read-of-failed-write", text, failed[:1]
         hint = self._initial_hint(action, value)
         if writers:
             first = writers[0]
-            text = f"{words.did(op)}, before {words.deed(first)} {words.sent(first)}, the first "
+            text = f"{fmt.past_tense(op)}, before {fmt.noun_phrase(first)} {fmt.sent(first)}, the first "
             text += "write of that value"
             return "read-from-future", text + hint, writers[:1]
-        text = f"{words.did(op)}, but nobody had written {words.value(words.needed(op))} by then"
+        text = f"{fmt.past_tense(op)}, but no operation had written {fmt.value(fmt.observed_value(op))} by then"
         return "read-of-never-written-value", text + hint, ()
 
     @cached_property
     def _appended(self) -> bool:
-        return any(action.kind == APPEND for action in self.everything)
+        return any(action.kind == APPEND for action in self.all_actions)
 
     def _initial_hint(self, action: Action, value: Value) -> str:
         """Suggests --initial if no operation had completed before the value was observed."""
         fits = isinstance(value, str) or not isinstance(self.initial, str)
-        if not fits or any(each.certain and each.returned < action.invoked for each in self.everything):
+        if not fits or any(each.certain and each.returned < action.invoked for each in self.all_actions):
             return ""
-        return f" (if that is the initial value, use --initial {words.argument(words.needed(self.op(action)))})"
+        return f" (if that is the initial value, use --initial {fmt.argument(fmt.observed_value(self.op(action)))})"
 
     def _writers(self, value: Value) -> list[Operation]:
         """Returns the operations that may have written the value, in invocation order."""
-        return [self.op(a) for a in self.everything if a.kind not in (READ, IMPOSSIBLE) and a.value == value]
+        return [self.op(a) for a in self.all_actions if a.kind not in (READ, IMPOSSIBLE) and a.value == value]
 
-    def _compare_and_sets(self) -> Story:
-        parts = [words.between(self.op(action)) for action in self.core]
+    def _compare_and_sets(self) -> Description:
+        parts = [fmt.with_interval(self.op(action)) for action in self.core]
         expected = {action.expected for action in self.core}
         if len(expected) == 1:
-            shown = words.value(self.op(self.core[0]).value[0])
+            shown = fmt.value(self.op(self.core[0]).value[0])
             times = at_most(self._times(self.core[0].expected))
-            text = f"{together(parts)} all succeeded, though {shown} was there {times}"
+            text = f"{join_and(parts)} all succeeded, though the register held {shown} {times}"
             text += f" from {self._cut_time} on" if self._cut_time else ""
             return "cas-conflict", text.replace(" all ", " both ") if len(parts) == 2 else text, ()
-        if expected == {action.value for action in self.core} and self.shrunk.cut is None:
-            return "cas-circle", f"{together(parts)} all succeeded, each replacing what another one of them wrote", ()
+        if expected == {action.value for action in self.core} and self.counterexample.cut is None:
+            return "cas-circle", f"{join_and(parts)} all succeeded, each replacing the value that another wrote", ()
         return self._generic()
 
     def _times(self, value: Value) -> int:
         """Returns an upper bound on the number of writes of the value."""
-        if self.shrunk.cut is None:
+        if self.counterexample.cut is None:
             return len(self._writers(value)) + (value == canonical(self.initial))
-        return 1 + sum(action.value == value for action in (*self.core, *self.shrunk.context))
+        return 1 + sum(action.value == value for action in (*self.core, *self.counterexample.context))
 
     @cached_property
     def _cut_time(self) -> str:
         """The formatted time of the cut, or an empty string if there is none."""
-        cut = self.shrunk.cut
+        cut = self.counterexample.cut
         return "" if cut is None else f"{self.by_index[cut].invoke.time / 1e9:.3f} s"
 
-    def _stale_value(self) -> Story | None:
+    def _stale_value(self) -> Description | None:
         """Describes a sequence of operations whose last one observed an overwritten value."""
         last = max(self.core, key=lambda action: action.invoked)
         rest = sorted((a for a in self.core if a is not last), key=lambda action: -action.returned)
-        old = needs(last)
+        old = required_values(last)
         if not old or not rest or rest[0].returned > last.invoked or rest[0].value == old[0]:
             return None
         if any(one.invoked < other.returned for one, other in pairwise(rest)):
             return None
-        text = f"{words.did(self.op(last))}{self._if_initial(old[0])}, after "
-        text += f"{words.had_done(self.op(rest[0]))}"
-        for newer, older in pairwise(rest[:MOST_TOLD]):
-            begun = words.at(self.op(newer).invoke.time)
-            text += f"; that was invoked {begun}, after {words.had_done(self.op(older))}"
-        text += f"; and {len(rest) - MOST_TOLD} more before that" if len(rest) > MOST_TOLD else ""
+        text = f"{fmt.past_tense(self.op(last))}{self._if_initial(old[0])}, after "
+        text += f"{fmt.past_perfect(self.op(rest[0]))}"
+        for newer, older in pairwise(rest[:MAX_DESCRIBED]):
+            begun = fmt.at(self.op(newer).invoke.time)
+            text += f"; that was invoked {begun}, after {fmt.past_perfect(self.op(older))}"
+        text += f"; and {len(rest) - MAX_DESCRIBED} more before that" if len(rest) > MAX_DESCRIBED else ""
         written = self._written_before_cut(old[0])
         if written:
-            text += f"; the last write of that value before, {words.deed(written[0])}, {words.ended(written[0])}"
+            text += f"; the last write of that value before, {fmt.noun_phrase(written[0])}, "
+            text += fmt.acknowledgement(written[0])
         elif self._cut_time and self._appended:
             text += f"; no operation open at {self._cut_time} or invoked later can have restored it"
         return self._stale_kind(last, old[0]), text, written
@@ -225,7 +230,7 @@ class _Case(Case[Action]):
     def _written_before_cut(self, value: Value) -> Sequence[Operation]:
         """Returns the last write of the value that ended before the cut, which proves that none can have happened after
         it."""
-        cut = self.shrunk.cut
+        cut = self.counterexample.cut
         if cut is None or self._appended:
             return ()
         return sorted((op for op in self._writers(value) if op.returned < cut), key=lambda op: -op.returned)[:1]
@@ -236,26 +241,26 @@ class _Case(Case[Action]):
     def _stale_kind(self, last: Action, old: Value) -> str:
         if last.kind == CAS:
             return "stale-cas"
-        since = [a for a in self.everything if a.certain and a.returned >= last.returned]
-        showed_old = [a for a in since if old in needs(a)]
-        in_place = {a.value for a in self.everything if a.kind != READ and a.returned < showed_old[-1].invoked} - {old}
-        came_back = any(in_place & set(needs(a)) for a in since if a.returned > showed_old[-1].returned)
-        gone = len({self._server(a) for a in showed_old}) > 1 and not came_back
-        return "lost-write" if gone else "stale-read"
+        since = [a for a in self.all_actions if a.certain and a.returned >= last.returned]
+        showed_old = [a for a in since if old in required_values(a)]
+        in_place = {a.value for a in self.all_actions if a.kind != READ and a.returned < showed_old[-1].invoked} - {old}
+        came_back = any(in_place & set(required_values(a)) for a in since if a.returned > showed_old[-1].returned)
+        excluded = len({self._server(a) for a in showed_old}) > 1 and not came_back
+        return "lost-write" if excluded else "stale-read"
 
     def _server(self, action: Action) -> object:
         """Returns the node that answered, or the process if nodes are not recorded."""
         op = self.op(action)
         return op.process if op.completion is None or op.completion.node is None else op.completion.node
 
-    def _generic(self) -> Story:
-        parts = [words.between(self.op(action)) for action in self.core]
+    def _generic(self) -> Description:
+        parts = [fmt.with_interval(self.op(action)) for action in self.core]
         whatever = f"whatever the value was at {self._cut_time}, " if self._cut_time else ""
-        return "not-linearizable", f"{whatever}these operations have no valid order: {listed(parts)}", ()
+        return "not-linearizable", f"{whatever}these operations have no valid order: {join_limited(parts)}", ()
 
 
-def _known(op: Operation) -> str:
-    return words.at((op.completion or op.invoke).time)
+def _completed_at(op: Operation) -> str:
+    return fmt.at((op.completion or op.invoke).time)
 
 
 def _would_write(op: Operation, value: Value) -> bool:

@@ -32,9 +32,9 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.linearizability.actions import Action, Value, without_unseen
-from raftstorm.checkers.linearizability.outcome import Contradiction, Linearizable, Outcome
-from raftstorm.checkers.linearizability.shortest_prefix import beginning
+from raftstorm.checkers.linearizability.actions import Action, Value, drop_unobserved
+from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome, Violation
+from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
 from raftstorm.checkers.linearizability.sweep import NO_LIMIT, Sweep, unfold
 
 WIDTH: Final = 24
@@ -69,7 +69,7 @@ def search(actions: Sequence[Action], initial: Value, budget: Budget) -> Outcome
 
 def search_from(starts: Sequence[Value], actions: Sequence[Action], budget: Budget) -> Outcome:
     """Searches from any of several initial values."""
-    relevant = without_unseen(actions)
+    relevant = drop_unobserved(actions)
     if len(relevant) <= SHORT:
         return _widening_search(relevant, starts, budget, (WIDTH, *WIDTHS))
     return search_long(relevant, starts, budget)
@@ -77,15 +77,17 @@ def search_from(starts: Sequence[Value], actions: Sequence[Action], budget: Budg
 
 def search_long(relevant: Sequence[Action], starts: Sequence[Value], budget: Budget) -> Outcome:
     """Searches a long history from which unobserved indeterminate actions have been removed."""
-    lean = Sweep(relevant, starts, budget, width=WIDTH, most_spent=0)
+    lean = Sweep(relevant, starts, budget, width=WIDTH, max_spent=0)
     blocked = _with_detours(lean)
     if blocked is None:
         return _linearization(lean)
-    if not lean.cut:
-        return Contradiction(beginning(relevant, blocked.returned))
-    many = Sweep(relevant, starts, budget, many=True)
-    if (blocked := many.go(len(many))) is not None and not many.cut:
-        return Contradiction(beginning(relevant, blocked.returned))
+    if not lean.truncated:
+        return Violation(prefix_until(relevant, blocked.returned))
+    reuse_indeterminate = Sweep(relevant, starts, budget, reuse_indeterminate=True)
+    if (
+        blocked := reuse_indeterminate.advance(len(reuse_indeterminate))
+    ) is not None and not reuse_indeterminate.truncated:
+        return Violation(prefix_until(relevant, blocked.returned))
     return _widening_search(relevant, starts, budget, WIDTHS)
 
 
@@ -94,10 +96,10 @@ def _widening_search(
 ) -> Outcome:
     for width in widths:
         sweep = Sweep(actions, starts, budget, width=width)
-        if (blocked := sweep.go(len(sweep))) is None:
+        if (blocked := sweep.advance(len(sweep))) is None:
             return _linearization(sweep)
-        if not sweep.cut:
-            return Contradiction(beginning(actions, blocked.returned))
+        if not sweep.truncated:
+            return Violation(prefix_until(actions, blocked.returned))
     raise AssertionError("the last width is unlimited")
 
 
@@ -107,15 +109,15 @@ def _linearization(sweep: Sweep) -> Linearizable:
 
 def _with_detours(sweep: Sweep) -> Action | None:
     """Runs the sweep to the end, or returns the action that blocks every detour."""
-    while (blocked := sweep.go(len(sweep))) is not None:
+    while (blocked := sweep.advance(len(sweep))) is not None:
         at, spent = sweep.at, min(each.spent.bit_count() for each in sweep.frontier)
-        if not sweep.cut or not any(_detour(sweep, detour, at, spent) for detour in DETOURS):
+        if not sweep.truncated or not any(_detour(sweep, detour, at, spent) for detour in DETOURS):
             return blocked
-        sweep.width, sweep.most_spent = WIDTH, 0
+        sweep.width, sweep.max_spent = WIDTH, 0
     return None
 
 
 def _detour(sweep: Sweep, detour: Detour, at: int, spent: int) -> bool:
     sweep.back(at - detour.back)
-    sweep.width, sweep.most_spent = detour.width, spent + detour.more
-    return sweep.go(at + 1) is None
+    sweep.width, sweep.max_spent = detour.width, spent + detour.more
+    return sweep.advance(at + 1) is None

@@ -19,7 +19,7 @@ _SPARSE: Final = 8
 """If the largest value is more than this many times their count, they are numbered in sorted order instead."""
 
 
-class WholeNumbers:
+class IntegerCodes:
     """Maps integer values to codes starting at 0, the code of the initial value."""
 
     def __init__(self, initial: Hashable, columns: Sequence[Column]) -> None:

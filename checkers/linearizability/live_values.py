@@ -1,6 +1,6 @@
 """Tracks which register values can still be observed during the search.
 
-States that no later operation requires, even after appends, are indistinguishable and merge into NOBODY_CARES.
+States that no later operation requires, even after appends, are indistinguishable and merge into UNOBSERVED.
 Otherwise every order of appends would be a different state.
 """
 
@@ -11,37 +11,37 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, needs
+from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, required_values
 
-NOBODY_CARES: Final = ("nobody-cares",)
+UNOBSERVED: Final = ("nobody-cares",)
 """The state that stands for all values that are never observed. It equals no canonical value."""
 
 
-class Needed:
+class LiveValues:
     """The values required by actions that have not returned."""
 
     def __init__(self, actions: Sequence[Action]) -> None:
-        self._count = Counter(value for action in actions for value in needs(action))
+        self._count = Counter(value for action in actions for value in required_values(action))
         appends = any(action.kind == APPEND for action in actions)
         self._strings: list[str] | None = sorted(v for v in self._count if isinstance(v, str)) if appends else None
 
-    def settled(self, state: Value) -> Value:
-        """Returns the state if it can still be observed, and NOBODY_CARES otherwise."""
+    def normalize(self, state: Value) -> Value:
+        """Returns the state if it can still be observed, and UNOBSERVED otherwise."""
         if state in self._count or (self._strings is not None and self._is_prefix(state)):
             return state
-        return NOBODY_CARES
+        return UNOBSERVED
 
     def returned(self, action: Action) -> None:
-        for value in needs(action):
+        for value in required_values(action):
             self._count[value] -= 1
             if not self._count[value]:
                 del self._count[value]
                 if self._strings is not None and isinstance(value, str):
                     del self._strings[bisect_left(self._strings, value)]
 
-    def needs_again(self, action: Action) -> None:
+    def restore(self, action: Action) -> None:
         """Undoes `returned`."""
-        for value in needs(action):
+        for value in required_values(action):
             if self._strings is not None and isinstance(value, str) and value not in self._count:
                 insort(self._strings, value)
             self._count[value] += 1
@@ -57,7 +57,7 @@ class Needed:
 
 def append(state: Value, more: Value) -> Value:
     """Appends to a string state. Raises TypeError for any other state."""
-    if state == NOBODY_CARES:
+    if state == UNOBSERVED:
         return state
     if not isinstance(state, str) or not isinstance(more, str):
         raise TypeError(f"cannot append to {state!r}")

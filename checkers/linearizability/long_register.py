@@ -18,13 +18,13 @@ from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.columns import FAIL, Column, Operations
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import column_zones, zones
-from raftstorm.checkers.linearizability.actions import Value, actions, needs
+from raftstorm.checkers.linearizability.actions import Value, actions, required_values
 from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.column_zones import Order, Suspects
 from raftstorm.checkers.linearizability.explain import explain
-from raftstorm.checkers.linearizability.outcome import Contradiction
-from raftstorm.checkers.linearizability.shortest_prefix import beginning, shortest
-from raftstorm.checkers.linearizability.shrink import IsContradiction, shrink
+from raftstorm.checkers.linearizability.outcome import Violation
+from raftstorm.checkers.linearizability.shortest_prefix import prefix_until, shortest_invalid_prefix
+from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -68,9 +68,7 @@ class Decided:
     anomaly: Anomaly | None = None
 
 
-def decide_long(
-    operations: Operations, initial: Any, is_contradiction: IsContradiction, budget: Budget
-) -> Decided | None:
+def decide_long(operations: Operations, initial: Any, is_violation: ViolationTest, budget: Budget) -> Decided | None:
     """Checks the register, or returns None if its operations have no columnar form. Raises Ambiguous."""
     found = action_columns(operations, canonical(initial))
     if found is None:
@@ -80,7 +78,7 @@ def decide_long(
         return Decided(len(found), witness=Witness(outcome))
     return Decided(
         len(found),
-        anomaly=_CounterexampleBuilder(operations, found, initial).anomaly(outcome, is_contradiction, budget),
+        anomaly=_CounterexampleBuilder(operations, found, initial).anomaly(outcome, is_violation, budget),
     )
 
 
@@ -90,24 +88,26 @@ class _CounterexampleBuilder:
     found: ActionColumns
     initial: Any
 
-    def anomaly(self, suspects: Suspects, is_contradiction: IsContradiction, budget: Budget) -> Anomaly:
+    def anomaly(self, suspects: Suspects, is_violation: ViolationTest, budget: Budget) -> Anomaly:
         core = self._first(suspects, budget).actions
-        related = self._related([*(action.value for action in core), *(value for a in core for value in needs(a))])
-        everything = actions(related)
-        return explain(shrink(everything, core, is_contradiction), related, everything, self.initial)
+        related = self._related(
+            [*(action.value for action in core), *(value for a in core for value in required_values(a))]
+        )
+        all_actions = actions(related)
+        return explain(shrink(all_actions, core, is_violation), related, all_actions, self.initial)
 
-    def _first(self, suspects: Suspects, budget: Budget) -> Contradiction:
-        """Returns the contradiction of the shortest contradictory prefix."""
+    def _first(self, suspects: Suspects, budget: Budget) -> Violation:
+        """Returns the violation in the shortest invalid prefix."""
         candidates = self.found.take(suspects.rows)
         known_at = np.where(candidates.certain, candidates.returned, candidates.invoked)
-        end, suspected = shortest(int(known_at.max()), candidates, self._suspected_at, budget)
-        prefix = beginning(actions(self._materialize(suspected.row)), end)
+        end, suspected = shortest_invalid_prefix(int(known_at.max()), candidates, self._suspected_at, budget)
+        prefix = prefix_until(actions(self._materialize(suspected.row)), end)
         outcome = zones.decide(prefix, canonical(self.initial))
-        assert isinstance(outcome, Contradiction)
+        assert isinstance(outcome, Violation)
         return outcome
 
     def _suspected_at(self, end: int) -> ActionColumns | None:
-        prefix = self.found.beginning(end)
+        prefix = self.found.prefix(end)
         outcome = column_zones.decide(prefix)
         return prefix.take(outcome.rows) if isinstance(outcome, Suspects) else None
 

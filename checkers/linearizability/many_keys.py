@@ -20,13 +20,13 @@ from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability import column_zones
 from raftstorm.checkers.linearizability.actions import WRITE
 from raftstorm.checkers.linearizability.column_actions import INITIAL, ActionColumns, action_columns
-from raftstorm.checkers.linearizability.integer_codes import WholeNumbers
+from raftstorm.checkers.linearizability.integer_codes import IntegerCodes
 from raftstorm.checkers.linearizability.register import ONE_WRITER, ZONES, check_register
 from raftstorm.checkers.verdict import Verdict
 
-MOST: Final = 10_000
+MAX_KEY_OPERATIONS: Final = 10_000
 """Keys with more operations than this gain nothing from batching."""
-TOGETHER: Final = 200_000
+BATCH_SIZE: Final = 200_000
 """The number of operations per batch, chosen to fit the CPU caches."""
 
 
@@ -45,9 +45,9 @@ class _Keys:
 
     def batches(self) -> Iterator[tuple[Column, Operations]]:
         """Yields batches of key numbers, each with its operations grouped by key."""
-        numbers = np.flatnonzero((self._sizes > 0) & (self._sizes <= MOST))
+        numbers = np.flatnonzero((self._sizes > 0) & (self._sizes <= MAX_KEY_OPERATIONS))
         ends = np.cumsum(self._sizes[numbers])
-        for batch in np.split(numbers, np.flatnonzero(np.diff(ends // TOGETHER)) + 1):
+        for batch in np.split(numbers, np.flatnonzero(np.diff(ends // BATCH_SIZE)) + 1):
             if len(batch):
                 inside = np.zeros(len(self._sizes), np.bool_)
                 inside[batch] = True
@@ -56,14 +56,14 @@ class _Keys:
                 yield batch, self._operations.take(rows[inside[self._operations.key[rows]]])
 
 
-class FineKey(msgspec.Struct, frozen=True, gc=False):
+class ValidKey(msgspec.Struct, frozen=True, gc=False):
     """A compact result for a linearizable key; there may be millions."""
 
     operations: int
     """The number of operations that constrained the result."""
     number: int
     """The number of the key."""
-    every: _Keys
+    all_keys: _Keys
 
     verdict = Verdict.VALID
     algorithm = ZONES
@@ -73,10 +73,10 @@ class FineKey(msgspec.Struct, frozen=True, gc=False):
     @property
     def witness(self) -> Sequence[int] | None:
         """The linearization, recomputed on demand."""
-        return check_register(self.every.of(self.number), self.every.initial).witness
+        return check_register(self.all_keys.of(self.number), self.all_keys.initial).witness
 
 
-def fine_keys(operations: Operations, initial: Any, budget: Budget) -> dict[int, FineKey]:
+def check_in_batches(operations: Operations, initial: Any, budget: Budget) -> dict[int, ValidKey]:
     """Returns the keys that the batched algorithm proves linearizable, by key number."""
     keys, valid, done = _Keys(operations, initial), {}, 0
     for numbers, batch in keys.batches():
@@ -88,9 +88,9 @@ def fine_keys(operations: Operations, initial: Any, budget: Budget) -> dict[int,
             counts = np.bincount(key, minlength=len(numbers))
             good = np.flatnonzero(_linearizable(_concatenate(found, key, len(numbers)), key, len(numbers)))
             for number, count in zip(numbers[good].tolist(), counts[good].tolist(), strict=True):
-                valid[number] = FineKey(count, number, keys)
+                valid[number] = ValidKey(count, number, keys)
         done += len(numbers)
-        budget.tell(done, len(operations.keys))
+        budget.report_progress(done, len(operations.keys))
     return valid
 
 
@@ -98,8 +98,8 @@ def _linearizable(actions: ActionColumns, key: Column, keys: int) -> Mask:
     """Marks the keys that have neither a violation nor an ambiguous value."""
     valid = np.ones(keys, np.bool_)
     key = np.append(key, np.arange(keys))
-    while len(odd := column_zones.odd(actions)):
-        valid[key[odd]] = False
+    while len(suspect := column_zones.problem_rows(actions)):
+        valid[key[suspect]] = False
         others = np.flatnonzero(valid[key])
         actions, key = actions.take(others), key[others]
     return valid
@@ -113,7 +113,7 @@ def _concatenate(found: ActionColumns, key: Column, keys: int) -> ActionColumns:
     expected = np.full(len(value), NONE)
     replaces = np.flatnonzero(found.expected != NONE)
     expected[replaces] = key[replaces] * len(found.values) + found.expected[replaces]
-    values = WholeNumbers(None, (value, expected))
+    values = IntegerCodes(None, (value, expected))
     return ActionColumns(
         kind=np.append(found.kind, np.full(keys, int(WRITE))),
         value=values.numbers(value),

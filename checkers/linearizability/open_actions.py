@@ -45,7 +45,7 @@ def _order(action: Action) -> tuple[int, int]:
     return action.returned, action.invoked
 
 
-class Open:
+class OpenActions:
     """The actions that are invoked and have not returned."""
 
     def __init__(self, slot: dict[int, int]) -> None:

@@ -10,14 +10,14 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 
-LONGEST_VALUE: Final = 60
+MAX_VALUE_LENGTH: Final = 60
 """The maximum number of characters shown for a value."""
 
 
 def value(any_value: Any) -> str:
     """Formats a value as JSON, truncated if it is long."""
     text = msgspec.json.encode(any_value).decode()
-    return text if len(text) <= LONGEST_VALUE else text[: LONGEST_VALUE - 3] + "..."
+    return text if len(text) <= MAX_VALUE_LENGTH else text[: MAX_VALUE_LENGTH - 3] + "..."
 
 
 def argument(any_value: Any) -> str:
@@ -25,7 +25,7 @@ def argument(any_value: Any) -> str:
     return shlex.quote(msgspec.json.encode(any_value).decode())
 
 
-def needed(op: Operation) -> Any:
+def observed_value(op: Operation) -> Any:
     """Returns the value that a successful read or compare-and-set observed."""
     if op.f != "cas":
         return op.value
@@ -36,27 +36,31 @@ def at(time_ns: int) -> str:
     return f"at {time_ns / 1e9:.3f} s"
 
 
-def did(op: Operation) -> str:
+def past_tense(op: Operation) -> str:
     """Returns text such as 'process 7 read 41 at 12.310 s'."""
     return f"process {op.process} {_verb(op)} {_when(op)}"
 
 
-def had_done(op: Operation) -> str:
+def past_perfect(op: Operation) -> str:
     """Describes an operation in the past perfect, such as "process 7 had read 41 at 12.310 s"."""
-    return f"process {op.process} had {_verb(op)} {_when(op)}" if is_observation(op) else f"{deed(op)} {ended(op)}"
+    return (
+        f"process {op.process} had {_verb(op)} {_when(op)}"
+        if is_observation(op)
+        else f"{noun_phrase(op)} {acknowledgement(op)}"
+    )
 
 
-def ended(op: Operation) -> str:
+def acknowledgement(op: Operation) -> str:
     """Returns text such as 'had been acknowledged at 12.020 s'."""
     return f"had been acknowledged {_when(op)}" if op.outcome is EventType.OK else f"had been sent {_sent(op)}"
 
 
-def deed(op: Operation) -> str:
+def noun_phrase(op: Operation) -> str:
     """Returns text such as 'process 3's write of 52', 'process 3's compare-and-set from 4 to 52'."""
-    return f"process {op.process}'s {what(op)}"
+    return f"process {op.process}'s {_action(op)}"
 
 
-def what(op: Operation) -> str:
+def _action(op: Operation) -> str:
     """Returns text such as 'write of 52'."""
     if op.f == "cas":
         return f"compare-and-set from {value(op.value[0])} to {value(op.value[1])}"
@@ -68,12 +72,12 @@ def sent(op: Operation) -> str:
     return f"was sent {_sent(op)}"
 
 
-def between(op: Operation) -> str:
+def with_interval(op: Operation) -> str:
     """Describes an operation with its interval, such as "process 3's write of 52 (12.010 s to 12.020 s)"."""
-    return f"{_subject(op)} {ends(op)}"
+    return f"{_subject(op)} {interval(op)}"
 
 
-def ends(op: Operation) -> str:
+def interval(op: Operation) -> str:
     """Returns text such as '(12.010 s to 12.020 s)', '(from 12.010 s, outcome unknown)'."""
     begin = f"{op.invoke.time / 1e9:.3f} s"
     if op.outcome is EventType.OK and op.completion is not None:
@@ -87,7 +91,7 @@ def is_observation(op: Operation) -> bool:
 
 
 def _subject(op: Operation) -> str:
-    return f"process {op.process} {_verb(op)}" if is_observation(op) else deed(op)
+    return f"process {op.process} {_verb(op)}" if is_observation(op) else noun_phrase(op)
 
 
 def _verb(op: Operation) -> str:

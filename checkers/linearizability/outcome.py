@@ -17,10 +17,10 @@ class Linearizable:
 
 
 @dataclass(frozen=True)
-class Contradiction:
+class Violation:
     """Actions that are not linearizable even if all others are weakened. Shrinking starts from these."""
 
     actions: Sequence[Action]
 
 
-Outcome: TypeAlias = Linearizable | Contradiction
+Outcome: TypeAlias = Linearizable | Violation

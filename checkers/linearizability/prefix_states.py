@@ -14,16 +14,16 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, needs, without_unseen
+from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, drop_unobserved, required_values
 from raftstorm.checkers.linearizability.frontier import WIDTH
-from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
+from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.open_actions import events, slots
 from raftstorm.checkers.linearizability.sweep import NO_LIMIT, Configuration, Sweep
 
 
-class Situation(NamedTuple):
+class PossibleState(NamedTuple):
     held: Value
-    """The register's value, or NOBODY_CARES if it is never observed."""
+    """The register's value, or UNOBSERVED if it is never observed."""
     happened: frozenset[int]
     """The invocation indexes of the open operations that had taken effect."""
     perhaps: frozenset[int]
@@ -31,26 +31,26 @@ class Situation(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Known:
+class PrefixStates:
     """The states that were possible just before `event`."""
 
     event: int
-    situations: Sequence[Situation]
+    situations: Sequence[PossibleState]
 
-    def rest(self, actions: Sequence[Action]) -> list[Action]:
+    def remaining(self, actions: Sequence[Action]) -> list[Action]:
         """Returns the actions that had not returned before the event."""
         return [action for action in actions if action.returned >= self.event]
 
-    def contradicts(self, actions: Sequence[Action], budget: Budget) -> bool:
+    def violates(self, actions: Sequence[Action], budget: Budget) -> bool:
         """Returns True if the actions are not linearizable from any of the states."""
-        relevant = without_unseen(actions)
+        relevant = drop_unobserved(actions)
         for width in (WIDTH, NO_LIMIT):
-            sweep = Sweep(relevant, (NOBODY_CARES,), budget, width=width)
-            sweep.go(sum(action.invoked < self.event for action in relevant))
+            sweep = Sweep(relevant, (UNOBSERVED,), budget, width=width)
+            sweep.advance(sum(action.invoked < self.event for action in relevant))
             sweep.frontier = list(dict.fromkeys(self._configurations(relevant)))
-            if sweep.go(len(sweep)) is None:
+            if sweep.advance(len(sweep)) is None:
                 return False
-            if not sweep.cut:
+            if not sweep.truncated:
                 return True
         raise AssertionError("the last width is unlimited")
 
@@ -67,58 +67,60 @@ class Known:
                     free |= bit
             yield Configuration(held, done, free, spent, None)
 
-    def about(self, core: Sequence[Action], context: Sequence[Action]) -> Known:
+    def project(self, core: Sequence[Action], context: Sequence[Action]) -> PrefixStates:
         """Projects the states onto the given actions, and drops dominated ones."""
-        needed = {value for action in core for value in needs(action)}
+        needed = {value for action in core for value in required_values(action)}
         appends = any(action.kind == APPEND for action in (*core, *context))
         inside = {action.invoked for action in core}
         either = inside | {action.invoked for action in context}
         found = {
-            Situation(
-                each.held if appends or each.held in needed else NOBODY_CARES,
+            PossibleState(
+                each.held if appends or each.held in needed else UNOBSERVED,
                 each.happened & either,
                 each.perhaps & inside,
             )
             for each in self.situations
         }
         undominated = [each for each in found if not any(_covers(other, each, inside) for other in found)]
-        return Known(self.event, sorted(undominated, key=lambda each: (str(each.held), sorted(each.happened))))
+        return PrefixStates(self.event, sorted(undominated, key=lambda each: (str(each.held), sorted(each.happened))))
 
 
-def _covers(one: Situation, other: Situation, core: set[int]) -> bool:
+def _covers(one: PossibleState, other: PossibleState, core: set[int]) -> bool:
     """Returns True if `one` strictly dominates `other`."""
     return (
         one != other
-        and one.held in (other.held, *([one.held] if other.held == NOBODY_CARES else []))
+        and one.held in (other.held, *([one.held] if other.held == UNOBSERVED else []))
         and one.happened & core == other.happened & core
         and one.happened <= other.happened
         and one.perhaps >= other.perhaps
     )
 
 
-def known_before_the_end(found: Sequence[Action], starts: Sequence[Value], budget: Budget) -> tuple[Known, int]:
+def states_before_failure(found: Sequence[Action], starts: Sequence[Value], budget: Budget) -> tuple[PrefixStates, int]:
     """Returns the possible states at the failing action's invocation, and the index of its return.
 
     If the sweep cannot back up that far, a later event is used. `found` must be invalid from every value in `starts`.
     """
-    relevant = without_unseen(found)
-    sweep = Sweep(relevant, starts, budget, many=True)
-    blocked = sweep.go(len(sweep))
+    relevant = drop_unobserved(found)
+    sweep = Sweep(relevant, starts, budget, reuse_indeterminate=True)
+    blocked = sweep.advance(len(sweep))
     if blocked is None:
         sweep = Sweep(relevant, starts, budget)
-        blocked = sweep.go(len(sweep))
+        blocked = sweep.advance(len(sweep))
     assert blocked is not None
     all_events = events(relevant)
     sweep.back(next(at for at, event in enumerate(all_events) if event[0] == blocked.invoked))
     event = all_events[sweep.at][0]
     open_actions = [action for action in relevant if action.invoked < event <= action.returned]
     slot = slots(all_events)
-    return Known(event, [_situation(each, open_actions, slot) for each in sweep.frontier]), blocked.returned
+    return PrefixStates(event, [_possible_state(each, open_actions, slot) for each in sweep.frontier]), blocked.returned
 
 
-def _situation(configuration: Configuration, open_actions: Sequence[Action], slot: dict[int, int]) -> Situation:
+def _possible_state(
+    configuration: Configuration, open_actions: Sequence[Action], slot: dict[int, int]
+) -> PossibleState:
     happened = (
         a.invoked for a in open_actions if slot[a.invoked] & (configuration.done if a.certain else configuration.spent)
     )
     perhaps = (a.invoked for a in open_actions if a.certain and slot[a.invoked] & configuration.free)
-    return Situation(configuration.state, frozenset(happened), frozenset(perhaps))
+    return PossibleState(configuration.state, frozenset(happened), frozenset(perhaps))

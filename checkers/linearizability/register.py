@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -16,14 +16,15 @@ from raftstorm.checkers.linearizability.actions import Action, Value, actions
 from raftstorm.checkers.linearizability.clusters import Ambiguous
 from raftstorm.checkers.linearizability.explain import explain
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome
-from raftstorm.checkers.linearizability.shortest_prefix import first
-from raftstorm.checkers.linearizability.shrink import IsContradiction, shrink
-from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
-from raftstorm.checkers.linearizability.shrink_suffix import smallest
-from raftstorm.checkers.verdict import Anomaly, Verdict
+from raftstorm.checkers.linearizability.shortest_prefix import first_violation
+from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink
+from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
+from raftstorm.checkers.linearizability.shrink_suffix import shrink_prefix
+from raftstorm.checkers.per_key import KeyResult
+from raftstorm.checkers.verdict import Verdict
 
 ZONES: Final = "zones (Gibbons and Korach)"
-ONE_WRITER: Final = "every value that was seen has one writer"
+ONE_WRITER: Final = "every observed value has one writer"
 SEARCH: Final = "just-in-time search (Wing and Gong, Lowe)"
 
 
@@ -31,67 +32,53 @@ LONG: Final = 500
 """The number of operations from which the vectorised algorithm is faster."""
 
 
-@dataclass(frozen=True)
-class RegisterResult:
-    """The verdict for one register, with a certificate: a witness if valid, an anomaly if invalid."""
+def check_register(operations: Sequence[Operation], initial: Any = None, budget: Budget | None = None) -> KeyResult:
+    """Decides whether one key's operations, given in invocation order, are linearizable.
 
-    verdict: Verdict
-    algorithm: str
-    why: str
-    """The reason for choosing this algorithm."""
-    operations: int
-    """The number of operations that constrained the result."""
-    witness: Sequence[int] | None = None
-    """The invocation indexes of a linearization, if the register is valid."""
-    anomalies: Sequence[Anomaly] = field(default_factory=tuple)
-    """One counterexample, if the register is invalid."""
-
-
-def check_register(
-    operations: Sequence[Operation], initial: Any = None, budget: Budget | None = None
-) -> RegisterResult:
-    """Decides whether one key's operations are linearizable: exactly, for any operations.
-
-    `operations` are in order of invocation, like `History.operations`. Raises OutOfTime when the budget is used up and
-    NotARegister for operations that a register does not have."""
+    Raises OutOfTime if the budget runs out, and NotARegister for an unsupported operation.
+    """
     budget = budget or Budget()
     long = check_long(operations, initial, budget) if len(operations) >= LONG else None
     return long or check_short(operations, initial, budget)
 
 
-def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) -> RegisterResult | None:
+def check_long(operations: Sequence[Operation], initial: Any, budget: Budget) -> KeyResult | None:
     """Checks with the vectorised algorithm, or returns None if it does not apply."""
     from raftstorm.checkers.columns import Operations  # imports numpy, which short histories avoid
     from raftstorm.checkers.linearizability.long_register import decide_long
 
-    tries = Tries.after(Looks(budget), len(operations), budget)
+    shrink_budget = ShrinkBudget.after(CheckCounter(budget), len(operations), budget)
     try:
-        found = decide_long(Operations.of(operations), initial, _contradicts(canonical(initial), tries), budget)
+        found = decide_long(
+            Operations.of(operations), initial, _violation_test(canonical(initial), shrink_budget), budget
+        )
     except Ambiguous:
         return None
     if found is None:
         return None
     if found.anomaly is None:
-        return RegisterResult(Verdict.VALID, ZONES, ONE_WRITER, found.operations, witness=found.witness)
-    return RegisterResult(Verdict.INVALID, ZONES, ONE_WRITER, found.operations, anomalies=[found.anomaly])
+        return KeyResult(Verdict.VALID, ZONES, ONE_WRITER, found.operations, witness=found.witness)
+    return KeyResult(Verdict.INVALID, ZONES, ONE_WRITER, found.operations, anomalies=[found.anomaly])
 
 
-def check_short(operations: Sequence[Operation], initial: Any, budget: Budget) -> RegisterResult:
+def check_short(operations: Sequence[Operation], initial: Any, budget: Budget) -> KeyResult:
     """Checks any register without vectorisation. Tests use this as the reference for `check_long`."""
-    found, start, cost = actions(operations), canonical(initial), Looks(budget)
+    found, start, cost = actions(operations), canonical(initial), CheckCounter(budget)
     outcome, algorithm, why = decide(found, start, cost.budget)
     if isinstance(outcome, Linearizable):
         witness = array("q", [each.invoked for each in outcome.witness])
-        return RegisterResult(Verdict.VALID, algorithm, why, len(found), witness=witness)
-    tries = Tries.after(cost, len(found), budget)
-    is_contradiction = _contradicts(start, tries)
+        return KeyResult(Verdict.VALID, algorithm, why, len(found), witness=witness)
+    shrink_budget = ShrinkBudget.after(cost, len(found), budget)
+    is_violation = _violation_test(start, shrink_budget)
     if algorithm == ZONES:
-        outcome = first(found, outcome, lambda subset: zones.decide(subset, start), budget)
-        shrunk = shrink(found, outcome.actions, is_contradiction)
+        outcome = first_violation(found, outcome, lambda subset: zones.decide(subset, start), budget)
+        counterexample = shrink(found, outcome.actions, is_violation)
     else:
-        shrunk = smallest(found, outcome.actions, is_contradiction, tries)
-    anomaly = explain(replace(shrunk, minimal=shrunk.minimal and tries.sure), operations, found, initial)
-    return RegisterResult(Verdict.INVALID, algorithm, why, len(found), anomalies=[anomaly])
+        counterexample = shrink_prefix(found, outcome.actions, is_violation, shrink_budget)
+    anomaly = explain(
+        replace(counterexample, minimal=counterexample.minimal and shrink_budget.complete), operations, found, initial
+    )
+    return KeyResult(Verdict.INVALID, algorithm, why, len(found), anomalies=[anomaly])
 
 
 def decide(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Outcome, str, str]:
@@ -102,8 +89,8 @@ def decide(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Out
         return frontier.search(found, initial, budget), SEARCH, str(ambiguous)
 
 
-def _contradicts(initial: Value, tries: Tries) -> IsContradiction:
-    def contradicts(subset: Sequence[Action], budget: Budget) -> bool:
+def _violation_test(initial: Value, shrink_budget: ShrinkBudget) -> ViolationTest:
+    def violates(subset: Sequence[Action], budget: Budget) -> bool:
         return not isinstance(decide(subset, initial, budget)[0], Linearizable)
 
-    return partial(tries.run, contradicts)
+    return partial(shrink_budget.run, violates)

@@ -14,12 +14,12 @@ import msgspec
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability.actions import IMPOSSIBLE, READ, Action
-from raftstorm.checkers.linearizability.outcome import Contradiction, Outcome
+from raftstorm.checkers.linearizability.outcome import Outcome, Violation
 
 Found = TypeVar("Found")
 
 
-def beginning(actions: Sequence[Action], end: int) -> list[Action]:
+def prefix_until(actions: Sequence[Action], end: int) -> list[Action]:
     """Returns the prefix up to event `end`, in which operations still open are indeterminate."""
     found = (_until(action, end) for action in actions)
     return [action for action in found if action is not None]
@@ -35,20 +35,20 @@ def _until(action: Action, end: int) -> Action | None:
     return msgspec.structs.replace(action, certain=False, returned=PENDING)
 
 
-def first(
-    actions: Sequence[Action], found: Contradiction, decide: Callable[[Sequence[Action]], Outcome], budget: Budget
-) -> Contradiction:
+def first_violation(
+    actions: Sequence[Action], found: Violation, decide: Callable[[Sequence[Action]], Outcome], budget: Budget
+) -> Violation:
     """Narrows the contradiction `found` to the shortest invalid prefix, as far as the budget allows."""
 
-    def contradiction(end: int) -> Contradiction | None:
-        outcome = decide(beginning(actions, end))
-        return outcome if isinstance(outcome, Contradiction) else None
+    def find_violation(end: int) -> Violation | None:
+        outcome = decide(prefix_until(actions, end))
+        return outcome if isinstance(outcome, Violation) else None
 
-    return shortest(max(map(known_at, found.actions)), found, contradiction, budget)[1]
+    return shortest_invalid_prefix(max(map(known_at, found.actions)), found, find_violation, budget)[1]
 
 
-def shortest(
-    wrong: int, found: Found, contradiction: Callable[[int], Found | None], budget: Budget
+def shortest_invalid_prefix(
+    wrong: int, found: Found, find_violation: Callable[[int], Found | None], budget: Budget
 ) -> tuple[int, Found]:
     """Binary-searches for the lowest event index with a contradiction, starting from `found` at index `wrong`."""
     valid = -1
@@ -56,7 +56,7 @@ def shortest(
         middle = (valid + wrong) // 2
         try:
             budget.spend()
-            earlier = contradiction(middle)
+            earlier = find_violation(middle)
         except OutOfTime:
             break
         if earlier is None:

@@ -20,17 +20,17 @@ import msgspec
 
 from raftstorm.checkers.checker import OutOfTime
 from raftstorm.checkers.history import PENDING
-from raftstorm.checkers.linearizability.actions import APPEND, IMPOSSIBLE, READ, WRITE, Action, Value, without_unseen
-from raftstorm.checkers.linearizability.prefix_states import Known
+from raftstorm.checkers.linearizability.actions import APPEND, IMPOSSIBLE, READ, WRITE, Action, Value, drop_unobserved
+from raftstorm.checkers.linearizability.prefix_states import PrefixStates
 
-MANY: Final = 64
+GROUP_THRESHOLD: Final = 64
 """From this many actions on, whole groups are tried first."""
-IsContradiction = Callable[[Sequence[Action]], bool]
+ViolationTest = Callable[[Sequence[Action]], bool]
 """Tests whether actions are invalid. If it raises OutOfTime, shrinking returns its best result so far."""
 
 
 @dataclass(frozen=True)
-class Shrunk:
+class Counterexample:
     """A counterexample: `core` is invalid even given `context`, the weakened writes of the values that it observes.
 
     `minimal` is False if shrinking was cut short. For `cut` see shrink_suffix.py, and for `known` see prefix_states.py.
@@ -40,10 +40,10 @@ class Shrunk:
     context: Sequence[Action]
     minimal: bool = True
     cut: int | None = None
-    known: Known | None = None
+    known: PrefixStates | None = None
 
 
-def weakened(action: Action) -> Action | None:
+def weaken(action: Action) -> Action | None:
     """Returns the weakened action, or None if it is dropped."""
     if action.kind in (READ, IMPOSSIBLE):
         return None
@@ -51,42 +51,42 @@ def weakened(action: Action) -> Action | None:
     return msgspec.structs.replace(action, kind=kind, expected=None, certain=False, returned=PENDING)
 
 
-def with_context(everything: Sequence[Action], core: Sequence[Action]) -> list[Action]:
+def with_context(all_actions: Sequence[Action], core: Sequence[Action]) -> list[Action]:
     """Returns the core and the relevant weakened writes, in invocation order."""
     kept = {action.invoked: action for action in core}
-    found = (kept.get(action.invoked) or weakened(action) for action in everything)
-    return without_unseen([action for action in found if action is not None])
+    found = (kept.get(action.invoked) or weaken(action) for action in all_actions)
+    return drop_unobserved([action for action in found if action is not None])
 
 
-def shrink(everything: Sequence[Action], core: Sequence[Action], is_contradiction: IsContradiction) -> Shrunk:
+def shrink(all_actions: Sequence[Action], core: Sequence[Action], is_violation: ViolationTest) -> Counterexample:
     """Returns a minimal invalid subset of `core`.
 
     If the core comes from a prefix, some of its actions lack their returns. The result is shrunk again with these
     restored, since fewer actions may then suffice.
     """
-    search = _Shrinker(everything, core, is_contradiction)
+    search = _Shrinker(all_actions, core, is_violation)
     search.run()
     left = {action.invoked for action in search.core}
-    whole = [action for action in everything if action.invoked in left]
+    whole = [action for action in all_actions if action.invoked in left]
     if whole != search.core:
-        again = _Shrinker(everything, whole, is_contradiction)
+        again = _Shrinker(all_actions, whole, is_violation)
         again.run()
         again.minimal &= search.minimal
         search = again
     left = {action.invoked for action in search.core}
-    return Shrunk(search.core, [action for action in search.all if action.invoked not in left], search.minimal)
+    return Counterexample(search.core, [action for action in search.all if action.invoked not in left], search.minimal)
 
 
 class _Shrinker:
-    def __init__(self, everything: Sequence[Action], core: Sequence[Action], is_contradiction: IsContradiction) -> None:
+    def __init__(self, all_actions: Sequence[Action], core: Sequence[Action], is_violation: ViolationTest) -> None:
         self.core = sorted(core, key=lambda action: action.invoked)
-        self.all = with_context(everything, self.core)
+        self.all = with_context(all_actions, self.core)
         self.minimal = True
-        self._is_contradiction = is_contradiction
+        self._is_violation = is_violation
 
     def run(self) -> None:
         try:
-            if len(self.core) > MANY:
+            if len(self.core) > GROUP_THRESHOLD:
                 self._drop_groups()
             size = len(self.core)
             while size > 1:
@@ -96,8 +96,7 @@ class _Shrinker:
             self.minimal = False
 
     def _drop_groups(self) -> None:
-        """Tries to leave out all observations, or all writes, of a value: if values repeat, only a few of them matter,
-        but nearly every action of those does."""
+        """Tries dropping all reads or all writes of each value. Few values matter, but most of their actions do."""
         groups: dict[tuple[bool, Value], set[int]] = {}
         for action in self.core:
             groups.setdefault((action.kind == READ, action.value), set()).add(action.invoked)
@@ -107,7 +106,7 @@ class _Shrinker:
                 self._drop(smaller)
 
     def _drop_chunks(self, size: int) -> None:
-        """Tries to leave out each piece of this size, oldest first."""
+        """Tries dropping each chunk of this size, oldest first."""
         at = 0
         while at < len(self.core) and len(self.core) > 1:
             smaller = self.core[:at] + self.core[at + size :]
@@ -116,7 +115,7 @@ class _Shrinker:
 
     def _drop(self, smaller: list[Action]) -> bool:
         rest = with_context(self.all, smaller)
-        if not self._is_contradiction(rest):
+        if not self._is_violation(rest):
             return False
         self.core, self.all = smaller, rest
         return True

@@ -19,109 +19,109 @@ from dataclasses import replace
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, needs
+from raftstorm.checkers.linearizability.actions import APPEND, READ, Action, Value, required_values
 from raftstorm.checkers.linearizability.frontier import search_from
-from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
-from raftstorm.checkers.linearizability.outcome import Contradiction
-from raftstorm.checkers.linearizability.prefix_states import known_before_the_end
-from raftstorm.checkers.linearizability.shortest_prefix import beginning
-from raftstorm.checkers.linearizability.shrink import IsContradiction, Shrunk, shrink, weakened, with_context
-from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
+from raftstorm.checkers.linearizability.live_values import UNOBSERVED
+from raftstorm.checkers.linearizability.outcome import Violation
+from raftstorm.checkers.linearizability.prefix_states import states_before_failure
+from raftstorm.checkers.linearizability.shortest_prefix import prefix_until
+from raftstorm.checkers.linearizability.shrink import Counterexample, ViolationTest, shrink, weaken, with_context
+from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
 
-FIRST: Final = 2_000
+MAX_FIRST_PASS_ACTIONS: Final = 2_000
 """The maximum number of actions examined when looking for a self-contained counterexample."""
-FEW: Final = 5
+MAX_SELF_CONTAINED: Final = 5
 """A counterexample with more operations than this is described from the possible states instead."""
 
 
-def smallest(
-    everything: Sequence[Action], found: Sequence[Action], is_contradiction: IsContradiction, tries: Tries
-) -> Shrunk:
+def shrink_prefix(
+    all_actions: Sequence[Action], found: Sequence[Action], is_violation: ViolationTest, shrink_budget: ShrinkBudget
+) -> Counterexample:
     """Shrinks the invalid prefix `found`.
 
     It tries, in order: the last action alone, a suffix, the possible states before the failure, and the whole prefix.
-    `is_contradiction` assumes the real initial value, and its cost is charged to `tries`.
+    `is_violation` assumes the real initial value, and its cost is charged to `shrink_budget`.
     """
-    tries.anew(FIRST)
-    short = _self_contained(everything, found, is_contradiction, tries)
+    shrink_budget.reset(MAX_FIRST_PASS_ACTIONS)
+    short = _self_contained(all_actions, found, is_violation, shrink_budget)
     if short is not None:
-        short = replace(short, minimal=short.minimal and tries.sure)
-        if short.minimal and len(short.core) <= FEW:
+        short = replace(short, minimal=short.minimal and shrink_budget.complete)
+        if short.minimal and len(short.core) <= MAX_SELF_CONTAINED:
             return short
-    tries.anew()
+    shrink_budget.reset()
     with suppress(OutOfTime):
-        known = from_situations(everything, found, is_contradiction, tries)
+        known = shrink_from_states(all_actions, found, is_violation, shrink_budget)
         if known is not None and (short is None or len(known.core) < len(short.core)):
             return known
-    tries.anew()
-    return short or shrink(everything, found, is_contradiction)
+    shrink_budget.reset()
+    return short or shrink(all_actions, found, is_violation)
 
 
 def _self_contained(
-    everything: Sequence[Action], found: Sequence[Action], is_contradiction: IsContradiction, tries: Tries
-) -> Shrunk | None:
+    all_actions: Sequence[Action], found: Sequence[Action], is_violation: ViolationTest, shrink_budget: ShrinkBudget
+) -> Counterexample | None:
     """Finds operations that are invalid from any earlier state, or returns None."""
 
-    def from_anything(actions: Sequence[Action]) -> bool:
-        return tries.run(contradicts_from_anything, actions)
+    def from_any_state(actions: Sequence[Action]) -> bool:
+        return shrink_budget.run(invalid_from_any_state, actions)
 
     last = max((action for action in found if action.certain), key=lambda action: action.returned)
     try:
-        if is_contradiction(with_context(everything, [last])):
-            return shrink(everything, [last], is_contradiction)
-        prefix = [action for action in everything if action.invoked < last.returned]
-        cut = latest_cut(prefix, last.returned, from_anything)
+        if is_violation(with_context(all_actions, [last])):
+            return shrink(all_actions, [last], is_violation)
+        prefix = [action for action in all_actions if action.invoked < last.returned]
+        cut = latest_cut(prefix, last.returned, from_any_state)
     except OutOfTime:
         return None
     if cut is None:
         return None
-    left = ending(everything, cut)
-    late = replace(shrink(left, beginning(left, last.returned), from_anything), cut=cut)
+    left = suffix_from(all_actions, cut)
+    late = replace(shrink(left, prefix_until(left, last.returned), from_any_state), cut=cut)
     with suppress(OutOfTime):
-        if is_contradiction(with_context(everything, late.core)):
-            return shrink(everything, late.core, is_contradiction)
+        if is_violation(with_context(all_actions, late.core)):
+            return shrink(all_actions, late.core, is_violation)
     return late
 
 
-def from_situations(
-    everything: Sequence[Action], found: Sequence[Action], is_contradiction: IsContradiction, tries: Tries
-) -> Shrunk | None:
+def shrink_from_states(
+    all_actions: Sequence[Action], found: Sequence[Action], is_violation: ViolationTest, shrink_budget: ShrinkBudget
+) -> Counterexample | None:
     """Shrinks the history from the states that were possible when the failing operation was invoked."""
-    looks = Looks(tries.budget, tries.looks)
-    known, end = known_before_the_end(found, _initial_values(found, is_contradiction), looks.budget)
+    counter = CheckCounter(shrink_budget.budget, shrink_budget.checks)
+    known, end = states_before_failure(found, _initial_values(found, is_violation), counter.budget)
 
-    def from_there(actions: Sequence[Action]) -> bool:
-        return tries.run(known.contradicts, actions)
+    def from_known_states(actions: Sequence[Action]) -> bool:
+        return shrink_budget.run(known.violates, actions)
 
-    left = known.rest(everything)
-    core = beginning(left, end)
-    if not from_there(with_context(left, core)):
+    left = known.remaining(all_actions)
+    core = prefix_until(left, end)
+    if not from_known_states(with_context(left, core)):
         return None
-    shrunk = shrink(left, core, from_there)
-    return replace(shrunk, known=known.about(shrunk.core, shrunk.context))
+    counterexample = shrink(left, core, from_known_states)
+    return replace(counterexample, known=known.project(counterexample.core, counterexample.context))
 
 
-def _initial_values(actions: Sequence[Action], is_contradiction: IsContradiction) -> Sequence[Value]:
+def _initial_values(actions: Sequence[Action], is_violation: ViolationTest) -> Sequence[Value]:
     """Recovers the initial value by testing which observed values could have been read first."""
     *needed, anything_else = _candidate_values(actions)
-    read = [value for value in needed if not is_contradiction([Action(READ, value, None, True, -2, -1)])]
+    read = [value for value in needed if not is_violation([Action(READ, value, None, True, -2, -1)])]
     return read or [anything_else]
 
 
-def ending(actions: Iterable[Action], cut: int) -> list[Action]:
+def suffix_from(actions: Iterable[Action], cut: int) -> list[Action]:
     """Returns the suffix that starts at event `cut`."""
-    found = (a if a.invoked >= cut or not a.certain else weakened(a) for a in actions if a.returned > cut)
+    found = (a if a.invoked >= cut or not a.certain else weaken(a) for a in actions if a.returned > cut)
     return [action for action in found if action is not None]
 
 
-def contradicts_from_anything(actions: Sequence[Action], budget: Budget) -> bool:
+def invalid_from_any_state(actions: Sequence[Action], budget: Budget) -> bool:
     """Returns True if the actions are not linearizable from any initial value."""
-    return isinstance(search_from(_candidate_values(actions), actions, budget), Contradiction)
+    return isinstance(search_from(_candidate_values(actions), actions, budget), Violation)
 
 
 def _candidate_values(actions: Sequence[Action]) -> Sequence[Value]:
     """Returns a finite set of initial values that covers the behaviour of every possible one."""
-    needed = dict.fromkeys(value for action in actions for value in needs(action))
+    needed = dict.fromkeys(value for action in actions for value in required_values(action))
     texts = {str(action.value) for action in actions if action.kind == APPEND}
     todo = [value for value in needed if isinstance(value, str)] if texts else []
     while todo:
@@ -129,10 +129,10 @@ def _candidate_values(actions: Sequence[Action]) -> Sequence[Value]:
         shorter = [value.removesuffix(text) for text in texts if text and value.endswith(text)]
         todo += [each for each in shorter if each not in needed]
         needed |= dict.fromkeys(shorter)
-    return [*needed, NOBODY_CARES]
+    return [*needed, UNOBSERVED]
 
 
-def latest_cut(actions: Sequence[Action], end: int, contradicts: IsContradiction) -> int | None:
+def latest_cut(actions: Sequence[Action], end: int, violates: ViolationTest) -> int | None:
     """Finds the latest cut that keeps the actions up to event `end` invalid, or returns None.
 
     Short suffixes are tried first, because most counterexamples are short.
@@ -140,7 +140,7 @@ def latest_cut(actions: Sequence[Action], end: int, contradicts: IsContradiction
     cuts = [action.invoked for action in actions if action.returned <= end]
 
     def invalid(size: int) -> bool:
-        return contradicts(beginning(ending(actions, cuts[len(cuts) - size]), end))
+        return violates(prefix_until(suffix_from(actions, cuts[len(cuts) - size]), end))
 
     size = 1
     while size < len(cuts) and not invalid(size):

@@ -1,8 +1,8 @@
 """One pass of the frontier search over a register's events.
 
 A sweep may limit the frontier's width and the number of indeterminate actions used. If a limit drops a configuration,
-the sweep is `cut`. A blocked sweep that is not cut proves the history invalid. With `many`, indeterminate actions may
-be reused; this over-approximates, so only a blocked sweep is conclusive.
+the sweep is `truncated`. Otherwise, a blocked sweep proves the history invalid. With `reuse_indeterminate`,
+indeterminate actions may be reused; this over-approximates, so only a blocked sweep is conclusive.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, WRITE, Action, Value
-from raftstorm.checkers.linearizability.live_values import NOBODY_CARES, Needed, append
-from raftstorm.checkers.linearizability.open_actions import Open, events, slots
+from raftstorm.checkers.linearizability.live_values import UNOBSERVED, LiveValues, append
+from raftstorm.checkers.linearizability.open_actions import OpenActions, events, slots
 
-STEPS_FOR_EACH: Final = 32
+STEPS_PER_EVENT: Final = 32
 """The number of nodes explored per event and unit of width."""
-STEPS_BETWEEN_LOOKS: Final = 2048
+CHECK_INTERVAL: Final = 2048
 """The number of steps between checks of the time limit."""
-MOST_COMPARED: Final = 64
-"""How many configurations of one bucket are compared with a new one: dominance only saves time."""
+MAX_COMPARED: Final = 64
+"""The maximum number of dominance tests per configuration. Skipping the rest is safe."""
 NO_LIMIT: Final = 1 << 62
-REMEMBERED: Final = 4096
+MAX_REWIND: Final = 4096
 """The number of events that a sweep can undo."""
 
 Path: TypeAlias = "tuple[Path, Action, bool] | None"
@@ -48,7 +48,7 @@ Node: TypeAlias = tuple[Configuration, bool]
 
 
 class Sweep:
-    """A resumable pass. `at` counts the processed events; `width` and `most_spent` may change between calls."""
+    """A resumable pass. `at` counts the processed events; `width` and `max_spent` may change between calls."""
 
     def __init__(
         self,
@@ -57,27 +57,27 @@ class Sweep:
         budget: Budget,
         *,
         width: int = NO_LIMIT,
-        most_spent: int = NO_LIMIT,
-        many: bool = False,
+        max_spent: int = NO_LIMIT,
+        reuse_indeterminate: bool = False,
     ) -> None:
         self.at = 0
-        self.cut = most_spent < NO_LIMIT and not all(action.certain for action in actions)
+        self.truncated = max_spent < NO_LIMIT and not all(action.certain for action in actions)
         self.width = width
-        self.most_spent = most_spent
-        self._many = many
+        self.max_spent = max_spent
+        self._reuse_indeterminate = reuse_indeterminate
         self._events = events(actions)
-        self._open = Open(slots(self._events))
-        self._needed = Needed(actions)
+        self._open = OpenActions(slots(self._events))
+        self._live_values = LiveValues(actions)
         self._budget = budget
         self._steps = 0
         self.frontier = [Configuration(start, 0, 0, 0, None) for start in starts]
-        self._before: deque[list[Configuration]] = deque(maxlen=REMEMBERED)
+        self._before: deque[list[Configuration]] = deque(maxlen=MAX_REWIND)
         """The frontiers before the last events."""
 
     def __len__(self) -> int:
         return len(self._events)
 
-    def go(self, end: int) -> Action | None:
+    def advance(self, end: int) -> Action | None:
         """Processes events up to position `end`. Returns the action whose return blocks the sweep, if any."""
         while self.at < end:
             _, is_return, action = self._events[self.at]
@@ -96,7 +96,7 @@ class Sweep:
             self.frontier = self._before.pop()
             _, is_return, action = self._events[self.at]
             if is_return:
-                self._needed.needs_again(action)
+                self._live_values.restore(action)
                 self._open.add(action)
             else:
                 self._open.remove(action)
@@ -130,7 +130,7 @@ class Sweep:
                 _keep(after, each._replace(done=each.done & ~bit))
         if after:
             self._open.remove(action)
-            self._needed.returned(action)
+            self._live_values.returned(action)
         return self._narrow(list(after.values()))
 
     def _explore(self, todo: list[Node], goal: Action) -> Iterator[Configuration]:
@@ -143,10 +143,10 @@ class Sweep:
         goal_bit = self._open.slot[goal.invoked]
         seen: dict[tuple[Value, int, int, bool], list[int]] = {}
         queue = deque(todo)
-        end = self._steps + self.width * STEPS_FOR_EACH
+        end = self._steps + self.width * STEPS_PER_EVENT
         while queue:
             if self._steps >= end:
-                self.cut = True
+                self.truncated = True
                 return
             self._count()
             node = queue.popleft()
@@ -154,14 +154,14 @@ class Sweep:
                 successor, unseen = self._step(node[0], action)
                 if successor.done & goal_bit:
                     yield successor
-                elif action.kind != APPEND or successor.state != NOBODY_CARES:
+                elif action.kind != APPEND or successor.state != UNOBSERVED:
                     cheaper = seen.setdefault((successor.state, successor.done, successor.free, unseen), [])
                     if not any(not spent & ~successor.spent for spent in cheaper):
                         cheaper.append(successor.spent)
                         queue.append((successor, unseen))
 
     def _count(self) -> None:
-        if self._steps % STEPS_BETWEEN_LOOKS == 0:
+        if self._steps % CHECK_INTERVAL == 0:
             self._budget.spend()
         self._steps += 1
 
@@ -170,7 +170,7 @@ class Sweep:
         current, unseen = node
         if goal.kind == APPEND or (goal.kind == WRITE and not unseen):
             yield goal
-        may_spend = current.spent.bit_count() < self.most_spent
+        may_spend = current.spent.bit_count() < self.max_spent
         for twins in self._open.cas.get(current.state, {}).values():
             yield from self._first(twins, current, 0, may_spend)
         for twins in self._open.appends.values():
@@ -197,7 +197,7 @@ class Sweep:
                     return
             elif not may_spend:
                 return
-            elif self._many or not current.spent & slot[twin.invoked]:
+            elif self._reuse_indeterminate or not current.spent & slot[twin.invoked]:
                 yield twin
                 return
 
@@ -208,11 +208,11 @@ class Sweep:
         if action.certain:
             done |= bit
             free &= ~bit
-        elif not self._many:
+        elif not self._reuse_indeterminate:
             spent |= bit
         if action.kind == WRITE:
             free |= self._open.blind & ~done
-        state = self._needed.settled(append(state, action.value) if action.kind == APPEND else action.value)
+        state = self._live_values.normalize(append(state, action.value) if action.kind == APPEND else action.value)
         path = (path, action, False)
         waiting = self._open.reads.get(state, 0) & ~done
         for read in self._open.reads_in(waiting):
@@ -226,7 +226,7 @@ class Sweep:
             found.sort(key=self._cost)
             found = self._undominated(found)
         if len(found) > self.width:
-            self.cut = True
+            self.truncated = True
             del found[self.width :]
         return found
 
@@ -240,7 +240,7 @@ class Sweep:
         kept: list[Configuration] = []
         for each in found:
             bucket = buckets.setdefault((each.state, each.done & ~reads & ~blind), [])
-            if not any(_covers(other, each, reads, blind) for other in bucket[:MOST_COMPARED]):
+            if not any(_covers(other, each, reads, blind) for other in bucket[:MAX_COMPARED]):
                 bucket.append(each)
                 kept.append(each)
         if len(kept) <= self.width:

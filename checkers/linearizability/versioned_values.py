@@ -43,7 +43,7 @@ def without_versions(operations: Sequence[Operation]) -> Sequence[Operation] | N
     misfit = next((op for op in happened if not _fits(op)), None)
     if misfit is not None:
         raise NotARegister(misfit.invoked, f"{misfit.f} of {misfit.value!r} is not [version value], as others are")
-    return [_plain(op) for op in happened if op.f not in READS or op.value != [None, None]]
+    return [_move_version(op) for op in happened if op.f not in READS or op.value != [None, None]]
 
 
 def _first_informative(operations: Sequence[Operation]) -> Operation | None:
@@ -69,7 +69,7 @@ def _clearly_unversioned(operations: Table) -> bool:
 
     assert isinstance(operations, Operations)
     completed = operations.outcome == OK
-    request = np.flatnonzero(completed & operations.asked_from_null())
+    request = np.flatnonzero(completed & operations.has_null_first_argument())
     versioned = any(_begins_with_number(value) for value in operations.values(request))
     return not versioned and bool((completed & ~operations.with_f(*READS)).any())
 
@@ -110,7 +110,7 @@ def _fits(op: Operation) -> bool:
     return _is_pair(op.value) and canonical(op.value[1]) == canonical(request[1])
 
 
-def _plain(op: Operation) -> Operation:
+def _move_version(op: Operation) -> Operation:
     version, value = op.value if _is_pair(op.value) else (None, None)
     completion = op.completion
     if completion is not None:
@@ -125,11 +125,11 @@ def _strip_version(event: Event) -> Event:
     return msgspec.structs.replace(event, value=event.value[1] if _is_pair(event.value) else event.value)
 
 
-def against_versions(operations: Sequence[Operation], initial: Any) -> Anomaly | None:
+def find_version_anomaly(operations: Sequence[Operation], initial: Any) -> Anomaly | None:
     """Returns the first version anomaly of one key, if any."""
-    from raftstorm.checkers.sequential.by_index import against_the_log  # imports numpy; rarely needed
+    from raftstorm.checkers.sequential.by_index import find_index_anomalies  # imports numpy; rarely needed
 
-    found = against_the_log(operations, replay=initial is None)
+    found = find_index_anomalies(operations, replay=initial is None)
     if not found:
         return None
     first = min(found, key=lambda anomaly: max(anomaly.operations))

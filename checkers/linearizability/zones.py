@@ -43,7 +43,7 @@ from typing import Final
 
 from raftstorm.checkers.linearizability.actions import Action, Value
 from raftstorm.checkers.linearizability.clusters import Cluster, Clusters
-from raftstorm.checkers.linearizability.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome, Violation
 
 BEFORE_ALL: Final = -1
 """The event index at which the initial value was written."""
@@ -52,13 +52,13 @@ BEFORE_ALL: Final = -1
 def decide(actions: Sequence[Action], initial: Value) -> Outcome:
     """Decides linearizability. Raises Ambiguous if an observed value may have several writers."""
     clusters = Clusters(actions, initial)
-    if clusters.contradictions:
-        return clusters.contradictions[0]
+    if clusters.violations:
+        return clusters.violations[0]
     chains = list(clusters.chains())
     violation = next((each for chain in chains if (each := _check_block(chain))), None) or clusters.cycle(chains)
     if violation is not None:
         return violation
-    blocks = sorted(map(Block, chains), key=lambda block: block.place)
+    blocks = sorted(map(Block, chains), key=lambda block: block.position)
     violation = _check_block_order(blocks, clusters)
     return violation or Linearizable([action for block in blocks for action in block.in_order()])
 
@@ -66,7 +66,7 @@ def decide(actions: Sequence[Action], initial: Value) -> Outcome:
 class Block:
     """A chain of clusters that must be contiguous, with the bounds f, s and p from the proof above."""
 
-    __slots__ = ("chain", "f", "place", "s")
+    __slots__ = ("chain", "f", "position", "s")
 
     def __init__(self, chain: Sequence[Cluster]) -> None:
         self.chain = chain
@@ -74,7 +74,7 @@ class Block:
         first = chain[0].writer is None
         self.f = BEFORE_ALL if first else min([action.returned for action in members])
         self.s = max([action.invoked for action in members], default=BEFORE_ALL)
-        self.place = min(self.f, self.s)
+        self.position = min(self.f, self.s)
 
     def in_order(self) -> Iterator[Action]:
         for cluster in self.chain:
@@ -103,26 +103,26 @@ def _links(chain: Sequence[Cluster], first: int, last: int) -> Iterator[Action]:
             yield cluster.successor
 
 
-def _check_block(chain: Sequence[Cluster]) -> Contradiction | None:
+def _check_block(chain: Sequence[Cluster]) -> Violation | None:
     """Step 3: finds an action that returned before one of its predecessors was invoked."""
     latest, latest_at, latest_action = BEFORE_ALL, 0, None
     for at, cluster in enumerate(chain):
         for group in ((cluster.writer,) if cluster.writer is not None else ()), cluster.reads:
             for action in group:
                 if action.returned < latest and latest_action is not None:
-                    return Contradiction(_deduplicate([latest_action, *_links(chain, latest_at, at), action]))
+                    return Violation(_deduplicate([latest_action, *_links(chain, latest_at, at), action]))
             for action in group:
                 if action.invoked > latest:
                     latest, latest_at, latest_action = action.invoked, at, action
     return None
 
 
-def _check_block_order(blocks: Sequence[Block], clusters: Clusters) -> Contradiction | None:
+def _check_block_order(blocks: Sequence[Block], clusters: Clusters) -> Violation | None:
     """Step 5: finds two blocks that must each precede the other."""
     latest: Block | None = None
     for block in blocks:
         if latest is not None and block.f < latest.s:
-            return Contradiction(_deduplicate([*latest.witnesses(clusters), *block.witnesses(clusters)]))
+            return Violation(_deduplicate([*latest.witnesses(clusters), *block.witnesses(clusters)]))
         if latest is None or block.s > latest.s:
             latest = block
     return None

@@ -1,26 +1,19 @@
 """Queues and stacks: FIFO, unordered, and last in first out.
 
-Null is no element: a dequeue or pop that returns null found the object empty. A drain is a loop of dequeues that
+Null is not an element: a dequeue or pop that returns null found the object empty. A drain is a loop of dequeues that
 ends by finding the queue empty; `step` covers an uninterrupted one, and checkers/objects handles interleaving.
-An indeterminate dequeue or pop took what was there to be taken, whatever that was, or found nothing (which is as if
-it had not happened). In a weakened history (checkers/objects/shrink.py) its input may be a set of elements that it is
-known not to have taken, because somebody else did.
+An indeterminate dequeue or pop removed whichever element was next, or had no effect. During shrinking
+(checkers/objects/shrink.py), its input may list elements that it cannot have removed because other operations did.
 
-Unnoticed elements. An element that no certain operation mentions can be taken out of a history with all its
-operations: whatever explains the history explains it without them, since what is left of each state stays in order, a
-state that was empty is still empty, and an indeterminate dequeue that took it can as well not have happened; and
-whatever explains the rest explains the whole, since none of these operations has to happen. So indeterminate additions
-of elements that nobody is known to have taken out are not relevant. (The elements of a drain that may have happened
-stay together: if one of them is mentioned, all are.)
+Three reductions preserve the verdict:
 
-An element with one indeterminate addition that is known to have been taken out certainly was added: its addition is
-certain, and had happened by the time that the taking completed.
-
-Unordered queues, by element. Where nobody saw the queue empty, nothing ever asks for the absence of an element. Then an
-indeterminate dequeue need not happen (leave it out: there is only more to take), and each other operation is about one
-element, for which the queue is a number of copies; so the queue is one independent object for each element, and
-linearizability composes (Herlihy and Wing, 1990, section 3.1). This is P-compositionality (Horn and Kroening, "Faster
-Linearizability Checking via P-Compositionality", 2015), which ends where an operation looks at all elements.
+- An element that no certain operation mentions is dropped with all its operations. None of them has to happen, and
+  removing them from a linearization keeps the other elements in order and empty states empty. The elements of an
+  indeterminate drain are kept or dropped together.
+- If an element has a single, indeterminate addition and a known removal, the addition happened before that returned.
+- An unordered queue that was never found empty is one independent object per element, because no operation observes an
+  absence and indeterminate dequeues need not happen. This is P-compositionality (Horn and Kroening, "Faster
+  Linearizability Checking via P-Compositionality", 2015; Herlihy and Wing, 1990, section 3.1).
 """
 
 from __future__ import annotations
@@ -41,14 +34,14 @@ from raftstorm.checkers.models.model import (
     Model,
     State,
     Value,
-    answered,
-    asked,
+    argument_of,
     elements_of,
-    foreign,
+    response_of,
+    unsupported_operation,
 )
 
 ADDS: Final = ("enqueue", "push")
-TAKES: Final = ("dequeue", "pop")
+REMOVALS: Final = ("dequeue", "pop")
 DRAIN: Final = "drain"
 
 
@@ -56,29 +49,29 @@ class Container(Model):
     def calls(self, operation: Operation) -> Call | None:
         f = operation.f
         if f in self.functions:
-            if f in ADDS and asked(operation) is not None:
-                return Call(f, asked(operation), None)
-            if f in TAKES:
-                return Call(f, None, answered(operation))
+            if f in ADDS and argument_of(operation) is not None:
+                return Call(f, argument_of(operation), None)
+            if f in REMOVALS:
+                return Call(f, None, response_of(operation))
             if f == DRAIN:
                 return self._drain(operation)
-        raise foreign(self, operation)
+        raise unsupported_operation(self, operation)
 
     def _drain(self, operation: Operation) -> Call:
         if operation.outcome is EventType.INFO:
             return Call(DRAIN, None, UNKNOWN)
         if not isinstance(operation.value, list | tuple) or None in operation.value:
-            raise foreign(self, operation)
+            raise unsupported_operation(self, operation)
         return Call(DRAIN, None, tuple(map(canonical, operation.value)))
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         return [Call(self.functions[0], element, None) for element in elements_of(value)]
 
     def observes(self, call: Call) -> bool:
         return found_empty(call)
 
     def relevant(self, actions: Sequence[Action]) -> Sequence[Action]:
-        return actions if all(action.certain for action in actions) else settled(noticed(actions))
+        return actions if all(action.certain for action in actions) else confirm_additions(drop_unobserved(actions))
 
 
 class FifoQueue(Container):
@@ -99,14 +92,14 @@ class FifoQueue(Container):
         return (queue[1:],) if queue and _may_take(call, queue[0]) else ()
 
     def independent(self, first: Call, second: Call) -> bool:
-        """An enqueue and a dequeue are independent, unless the one concerns what the other put there."""
+        """An enqueue and a dequeue are independent unless the dequeue may depend on the enqueued element."""
         if (first.f, second.f) == ("enqueue", "dequeue"):
             return second.output not in (UNKNOWN, None, first.input)
         return (first.f, second.f) == ("dequeue", "enqueue") and first.output is not None
 
 
 class UnorderedQueue(Container):
-    """State: (element, how many copies) for each that is there."""
+    """State: an (element, number of copies) pair for each element present."""
 
     name: Final = "unordered-queue"
     functions: Final = ("enqueue", "dequeue", "drain")
@@ -115,16 +108,15 @@ class UnorderedQueue(Container):
     def step(self, state: State, call: Call) -> Iterable[State]:
         copies = dict(cast("frozenset[tuple[Value, int]]", state))
         if call.f == "enqueue":
-            return (_with(copies, call.input, 1),)
+            return (_add_copies(copies, call.input, 1),)
         if call.f == DRAIN:
             return (self.start,) if call.output is UNKNOWN or Counter(cast(Any, call.output)) == copies else ()
         if call.output is None:
             return () if copies else (state,)
-        return [_with(copies, element, -1) for element in copies if _may_take(call, element)]
+        return [_add_copies(copies, element, -1) for element in copies if _may_take(call, element)]
 
     def independent(self, first: Call, second: Call) -> bool:
-        """Everything is, except a dequeue after an enqueue on which it may depend, drains, and whatever found the queue
-        empty."""
+        """Calls are independent except for drains, empty responses, and a dequeue that may need the enqueue."""
         if DRAIN in (first.f, second.f) or found_empty(first) or found_empty(second):
             return False
         if (first.f, second.f) == ("enqueue", "dequeue"):
@@ -132,7 +124,7 @@ class UnorderedQueue(Container):
         return True
 
     def relevant(self, actions: Sequence[Action]) -> Sequence[Action]:
-        if not any(action.certain and asks_for_absence(action.call) for action in actions):
+        if not any(action.certain and observes_absence(action.call) for action in actions):
             actions = [a for a in actions if a.call.output is not UNKNOWN and a.call.f != DRAIN]
         return super().relevant(actions)
 
@@ -169,16 +161,16 @@ def _may_take(call: Call, element: Value) -> bool:
 
 
 def found_empty(call: Call) -> bool:
-    return (call.f in TAKES and call.output is None) or (call.f == DRAIN and call.output == ())
+    return (call.f in REMOVALS and call.output is None) or (call.f == DRAIN and call.output == ())
 
 
-def asks_for_absence(call: Call) -> bool:
-    """Whether it shows that elements which it does not mention were not there."""
+def observes_absence(call: Call) -> bool:
+    """Returns True if the call shows that the elements it does not return were absent."""
     return found_empty(call) or (call.f == DRAIN and call.output is not UNKNOWN)
 
 
-def mentioned(call: Call) -> Sequence[Value]:
-    """The elements that a call is known to have added or taken out."""
+def known_elements(call: Call) -> Sequence[Value]:
+    """Returns the elements that a call is known to have added or removed."""
     f, output = call.f, call.output
     if f in ADDS:
         return (call.input,)
@@ -186,37 +178,37 @@ def mentioned(call: Call) -> Sequence[Value]:
         return ()
     if f == DRAIN:
         return cast("tuple[Value, ...]", output)
-    return (output,) if f in TAKES else ()
+    return (output,) if f in REMOVALS else ()
 
 
-def noticed(actions: Sequence[Action]) -> list[Action]:
-    """Without the operations of elements that no certain operation mentions."""
-    known = {element for action in actions if action.certain for element in mentioned(action.call)}
-    drains = [frozenset(mentioned(a.call)) for a in actions if a.call.f == DRAIN and not a.certain]
+def drop_unobserved(actions: Sequence[Action]) -> list[Action]:
+    """Drops the operations on elements that no certain operation mentions."""
+    known = {element for action in actions if action.certain for element in known_elements(action.call)}
+    drains = [frozenset(known_elements(a.call)) for a in actions if a.call.f == DRAIN and not a.certain]
     while (more := known.union(*(taken for taken in drains if taken & known))) != known:
         known = more
-    return [action for action in actions if action.certain or not _only_of_others(action.call, known)]
+    return [action for action in actions if action.certain or not _is_unobserved(action.call, known)]
 
 
-def _only_of_others(call: Call, known: set[Value]) -> bool:
-    elements = mentioned(call)
+def _is_unobserved(call: Call, known: set[Value]) -> bool:
+    elements = known_elements(call)
     return bool(elements) and elements[0] not in known
 
 
-def settled(actions: Sequence[Action]) -> list[Action]:
-    """An addition becomes certain if it is the only one of its element, which is known to have been taken out."""
+def confirm_additions(actions: Sequence[Action]) -> list[Action]:
+    """Makes an addition certain if it is its element's only one and the element was removed."""
     added = Counter(action.call.input for action in actions if action.call.f in ADDS)
     taken: dict[Value, int] = {}
     for action in actions:
         if action.certain and action.call.f not in ADDS:
-            for element in mentioned(action.call):
+            for element in known_elements(action.call):
                 taken[element] = min(action.returned, taken.get(element, action.returned))
 
     def settle(action: Action) -> Action:
         element = action.call.input
         if action.certain or action.call.f not in ADDS or added[element] > 1 or element not in taken:
             return action
-        # Taken before it was added: a contradiction, which an interval cannot show.
+        # A removal before the addition is a violation that an interval cannot express.
         return action if taken[element] <= action.invoked else _certain_until(action, taken[element])
 
     return [settle(action) for action in actions]
@@ -226,6 +218,6 @@ def _certain_until(action: Action, end: int) -> Action:
     return msgspec.structs.replace(action, certain=True, returned=end)
 
 
-def _with(copies: dict[Value, int], element: Value, more: int) -> frozenset[tuple[Value, int]]:
+def _add_copies(copies: dict[Value, int], element: Value, more: int) -> frozenset[tuple[Value, int]]:
     now = {**copies, element: copies.get(element, 0) + more}
     return frozenset((each, count) for each, count in now.items() if count)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, cast
 
+from raftstorm.checkers.canonical import is_integer
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.models.model import Action, Call, Model, State, asked, foreign
+from raftstorm.checkers.models.model import Action, Call, Model, State, argument_of, unsupported_operation
 
-MOST_BEGINNINGS: Final = 64
+MAX_START_STATES: Final = 64
 
 
 class Counter(Model):
@@ -21,17 +22,17 @@ class Counter(Model):
 
     def calls(self, operation: Operation) -> Call | None:
         f = operation.f
-        if f == "add" and _is_integer(operation.invoke.value):
-            return Call(f, asked(operation), None)
-        if f == "read" and (operation.outcome is EventType.INFO or _is_integer(operation.value)):
+        if f == "add" and is_integer(operation.invoke.value):
+            return Call(f, argument_of(operation), None)
+        if f == "read" and (operation.outcome is EventType.INFO or is_integer(operation.value)):
             return Call(f, None, operation.value) if operation.outcome is EventType.OK else None
-        raise foreign(self, operation)
+        raise unsupported_operation(self, operation)
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         if value is None or value == 0:
             return ()
-        if not _is_integer(value):
-            raise ValueError("a whole number")
+        if not is_integer(value):
+            raise ValueError("an integer")
         return (Call("add", value, None),)
 
     def step(self, state: State, call: Call) -> Iterable[State]:
@@ -45,7 +46,7 @@ class Counter(Model):
     def independent(self, first: Call, second: Call) -> bool:
         return first.f == second.f == "add"
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         """Returns the first read's result minus each subset of the adds that it may include."""
         reads = [action for action in actions if action.call.f == "read" and action.certain]
         if not reads:
@@ -55,10 +56,6 @@ class Counter(Model):
         for action in actions:
             if action.call.f == "add" and action.invoked < first.returned:
                 found |= {start - cast(int, action.call.input) for start in found}
-                if len(found) > MOST_BEGINNINGS:
+                if len(found) > MAX_START_STATES:
                     return ()
         return sorted(found)
-
-
-def _is_integer(value: object) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)

@@ -68,7 +68,7 @@ class Model(Protocol):
     def start(self) -> State:
         """The state of a new object."""
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         """Returns the calls that give a new object this value. Raises ValueError, describing the valid values."""
 
     def step(self, state: State, call: Call) -> Iterable[State]:
@@ -94,7 +94,7 @@ class Model(Protocol):
         """Drops the actions that cannot affect linearizability."""
         return actions
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         """Returns a few start states that together cover every possible one for these actions, or nothing if too many
         are needed. Shrinking uses them to cut off the beginning of a history.
         """
@@ -118,24 +118,24 @@ def read_actions(model: Model, operations: Iterable[Operation]) -> list[Action]:
     return found
 
 
-def asked(operation: Operation) -> Value:
+def argument_of(operation: Operation) -> Value:
     """Returns the canonical argument."""
     return canonical(operation.invoke.value)
 
 
-def answered(operation: Operation) -> Value:
+def response_of(operation: Operation) -> Value:
     """Returns the canonical response, or UNKNOWN if none arrived."""
     return canonical(operation.value) if operation.outcome is EventType.OK else UNKNOWN
 
 
-def foreign(model: Model, operation: Operation) -> NotOfModel:
+def unsupported_operation(model: Model, operation: Operation) -> NotOfModel:
     """Creates the error for an operation or value that the model does not support."""
-    return NotOfModel(operation.invoked, f"a {model.name} has no {operation.f} of {operation.value!r}")
+    return NotOfModel(operation.invoked, f"a {model.name} does not support {operation.f} of {operation.value!r}")
 
 
-def beginning_with(model: Model, value: Any) -> list[Action]:
+def initial_actions(model: Model, value: Any) -> list[Action]:
     """Returns actions that set up the initial value before the first event."""
-    calls = model.given(value)
+    calls = model.initial_calls(value)
     first = -2 * len(calls)
     return [Action(call, True, first + 2 * at, first + 2 * at + 1) for at, call in enumerate(calls)]
 

@@ -7,14 +7,12 @@
 | reentrant-mutex | the process that acquired it | yes, and released as often | ignored |
 | fenced-mutex | whoever has its token; without one, the process that acquired it | no | grow with every acquire |
 
-The owner is the process (docs/reference/history-format.md): after an unknown outcome a client continues under another
-number, and a lock that the old number may hold stays with it, as it would for a client that died.
+The owner is the process (docs/reference/history-format.md): after an unknown outcome a client continues as a new
+process, and any lock stays with the old one, as if it had crashed.
 
-A fenced mutex whose acquire got no response has some token above all earlier ones. The state holds the least that
-the token can be; tokens are whole numbers, so that is the last one plus one. A later token has to be above, and a
-release with a token has to show one that is not below. So one state stands for all possible tokens, exactly; and of two
-states that differ only in how high tokens went, the lower one covers the other. The first token may be any number, also
-a negative one, unless --initial gives the last one.
+After an acquire without a response, a fenced mutex has an unknown token above all earlier ones. The state stores the
+lowest possible one, which permits everything that a higher one would. So a state with a lower token covers an otherwise
+equal state. The first token may be any integer, unless --initial gives the previous one.
 """
 
 from __future__ import annotations
@@ -23,13 +21,23 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, cast
 
+from raftstorm.checkers.canonical import is_integer
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State, answered, asked, foreign
+from raftstorm.checkers.models.model import (
+    UNKNOWN,
+    Action,
+    Call,
+    Model,
+    State,
+    argument_of,
+    response_of,
+    unsupported_operation,
+)
 
 NO_TOKEN: Final = float("-inf")
 """Below every token, and so is its successor: the token of an unknown first acquire can be any number."""
-SOMEBODY_ELSE: Final = -1
+OTHER_PROCESS: Final = -1
 """A process to which none of these calls belongs."""
 
 
@@ -37,22 +45,18 @@ def _processes(actions: Sequence[Action]) -> set[int]:
     return {action.call.process for action in actions if action.call.process is not None}
 
 
-def _is_integer(value: object) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)
-
-
 class _Lock(Model):
     functions: Final = ("acquire", "release")
 
     def calls(self, operation: Operation) -> Call | None:
         if operation.f not in self.functions:
-            raise foreign(self, operation)
+            raise unsupported_operation(self, operation)
         return Call(operation.f, None, None, operation.process)
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         if value is None:
             return ()
-        if not _is_integer(value):
+        if not is_integer(value):
             raise ValueError("null, or the number of the process that holds it")
         return (Call("acquire", None, None, value),)
 
@@ -72,7 +76,7 @@ class Mutex(_Lock):
             return () if state else (True,)
         return (False,) if state else ()
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         return False, True
 
 
@@ -87,8 +91,8 @@ class OwnerMutex(_Lock):
             return (call.process,) if state is None else ()
         return (None,) if state == call.process else ()
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
-        return None, *_processes(actions), SOMEBODY_ELSE
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
+        return None, *_processes(actions), OTHER_PROCESS
 
 
 class ReentrantMutex(_Lock):
@@ -105,16 +109,15 @@ class ReentrantMutex(_Lock):
             return ()
         return ((owner, times - 1) if times > 1 else None,)
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         """A holder with more acquires than can be released is equivalent to one with just one too many."""
         releases = Counter(action.call.process for action in actions if action.call.f == "release")
         held = [(process, times) for process in _processes(actions) for times in range(1, releases[process] + 2)]
-        return None, *held, (SOMEBODY_ELSE, 1)
+        return None, *held, (OTHER_PROCESS, 1)
 
 
 class Fence(NamedTuple):
-    """The state of a fenced mutex. `token` is None if it is free, or not known; `last`: the highest token so far, as
-    low as it can be."""
+    """A fenced mutex's state. `token` is None if free or unknown; `last` is a lower bound on the highest token."""
 
     owner: int | None
     token: int | None
@@ -127,17 +130,17 @@ class FencedMutex(_Lock):
 
     def calls(self, operation: Operation) -> Call | None:
         f, process = operation.f, operation.process
-        if f == "acquire" and (operation.outcome is EventType.INFO or _is_integer(operation.value)):
-            return Call(f, None, answered(operation), process)
-        if f == "release" and (asked(operation) is None or _is_integer(asked(operation))):
-            return Call(f, asked(operation), None, process)
-        raise foreign(self, operation)
+        if f == "acquire" and (operation.outcome is EventType.INFO or is_integer(operation.value)):
+            return Call(f, None, response_of(operation), process)
+        if f == "release" and (argument_of(operation) is None or is_integer(argument_of(operation))):
+            return Call(f, argument_of(operation), None, process)
+        raise unsupported_operation(self, operation)
 
-    def given(self, value: Any) -> Sequence[Call]:
-        """The highest token ever issued, whose holder has released it."""
+    def initial_calls(self, value: Any) -> Sequence[Call]:
+        """The initial value is the highest token issued so far. The lock starts free."""
         if value is None:
             return ()
-        if not _is_integer(value):
+        if not is_integer(value):
             raise ValueError("null, or the highest token so far")
         return (Call("acquire", None, value, None), Call("release", value, None, None))
 
@@ -156,7 +159,7 @@ class FencedMutex(_Lock):
 
     @staticmethod
     def _acquire(fence: Fence, call: Call) -> Iterable[State]:
-        owner = call.process if call.process is not None else SOMEBODY_ELSE
+        owner = call.process if call.process is not None else OTHER_PROCESS
         if fence.owner is not None:
             return ()
         if call.output is UNKNOWN:
@@ -164,9 +167,9 @@ class FencedMutex(_Lock):
         assert isinstance(call.output, int)
         return (Fence(owner, call.output, call.output),) if call.output > fence.last else ()
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         held = [Fence(process, None, NO_TOKEN) for process in _processes(actions)]
-        return Fence(None, None, NO_TOKEN), *held, Fence(SOMEBODY_ELSE, None, NO_TOKEN)
+        return Fence(None, None, NO_TOKEN), *held, Fence(OTHER_PROCESS, None, NO_TOKEN)
 
     def group(self, state: State) -> Hashable:
         return cast(Fence, state)[:2]

@@ -19,7 +19,7 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import NotOfModel
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State, Value, foreign
+from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State, Value, unsupported_operation
 
 _KINDS: Final = {"r": "r", "read": "r", "w": "w", "write": "w"}
 Micro = tuple[str, Value, Value]
@@ -38,13 +38,13 @@ class MultiRegister(Model):
     def calls(self, operation: Operation) -> Call | None:
         micros = operation.value
         if operation.f != "txn" or not isinstance(micros, list | tuple) or operation.key is not None:
-            raise foreign(self, operation)
+            raise unsupported_operation(self, operation)
         known = operation.outcome is EventType.OK
         found = tuple(_micro(self, operation, micro, known) for micro in micros)
         writes = any(kind == "w" for kind, _, _ in found)
         return Call("txn", found, found) if found and (known or writes) else None
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         if value is None:
             return ()
         if not isinstance(value, dict):
@@ -100,8 +100,8 @@ class MultiRegister(Model):
 
 def _micro(model: Model, operation: Operation, micro: Any, known: bool) -> Micro:
     if not isinstance(micro, list | tuple) or len(micro) != 3 or micro[0] not in _KINDS:
-        has = '["r", key, value] and ["w", key, value]'
-        raise NotOfModel(operation.invoked, f"a {model.name} has {has}, not {micro!r}")
+        steps = '["r", key, value] and ["w", key, value]'
+        raise NotOfModel(operation.invoked, f"the steps of a {model.name} are {steps}, not {micro!r}")
     kind = _KINDS[micro[0]]
     return kind, canonical(micro[1]), canonical(micro[2]) if known or kind == "w" else UNKNOWN
 

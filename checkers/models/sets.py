@@ -16,10 +16,20 @@ from typing import Any, Final, cast
 from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.models.model import UNKNOWN, Action, Call, Model, State, Value, asked, elements_of, foreign
+from raftstorm.checkers.models.model import (
+    UNKNOWN,
+    Action,
+    Call,
+    Model,
+    State,
+    Value,
+    argument_of,
+    elements_of,
+    unsupported_operation,
+)
 
 Elements = frozenset[Value]
-MOST_OPEN: Final = 7
+MAX_UNKNOWN_ELEMENTS: Final = 7
 """The maximum number of elements whose presence may be unknown where a history is cut."""
 
 
@@ -34,20 +44,20 @@ class Set(Model):
         f, value = operation.f, operation.value
         certain = operation.outcome is EventType.OK
         if f in ("add", "remove"):
-            return Call(f, asked(operation), None)
+            return Call(f, argument_of(operation), None)
         if f == "contains":
             return self._contains(operation) if certain else None
         if f == "read" and (not certain or isinstance(value, list | tuple)):
             return Call(f, None, _read(value)) if certain else None
-        raise foreign(self, operation)
+        raise unsupported_operation(self, operation)
 
     def _contains(self, operation: Operation) -> Call:
         value = operation.value
         if not isinstance(value, list | tuple) or len(value) != 2 or not isinstance(value[1], bool):
-            raise foreign(self, operation)
+            raise unsupported_operation(self, operation)
         return Call("contains", canonical(value[0]), value[1])
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         return [Call("add", element, None) for element in elements_of(value)]
 
     def step(self, state: State, call: Call) -> Iterable[State]:
@@ -66,7 +76,7 @@ class Set(Model):
     def independent(self, first: Call, second: Call) -> bool:
         return "read" not in (first.f, second.f) and (first.input != second.input or first.f == second.f)
 
-    def anything(self, actions: Sequence[Action]) -> Sequence[State]:
+    def possible_starts(self, actions: Sequence[Action]) -> Sequence[State]:
         """Returns the first read's result, with each element that changed before it either present or absent. If there
         is no read, the same applies to the elements that `contains` asked about.
         """
@@ -78,7 +88,7 @@ class Set(Model):
             shown = frozenset(cast("Iterable[Value]", first.call.output)) - open_
         else:
             open_, shown = {a.call.input for a in actions if a.certain and a.call.f == "contains"}, frozenset()
-        if len(open_) > MOST_OPEN:
+        if len(open_) > MAX_UNKNOWN_ELEMENTS:
             return ()
         found = [shown]
         for element in open_:
@@ -122,13 +132,13 @@ def _observations(actions: Sequence[Action]) -> tuple[set[Value], set[Value], li
 
 
 def _read(elements: Sequence[Any]) -> Value:
-    """The set that was read; if an element occurs twice, the elements as a sequence, which equals no set."""
+    """Returns the elements as a set or, if one occurs twice, as a tuple that equals no state."""
     names = tuple(map(canonical, elements))
     found = frozenset(names)
     return found if len(found) == len(names) else names
 
 
-def shown_twice(call: Call) -> Value | None:
+def duplicate_element(call: Call) -> Value | None:
     """Returns the first element that a read contains more than once."""
     if call.f != "read" or not isinstance(call.output, tuple):
         return None

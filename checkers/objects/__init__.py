@@ -13,6 +13,6 @@ Single registers have their own package, ../linearizability. Reading order:
 8. checker.py: the entry point
 """
 
-from raftstorm.checkers.objects.checker import ObjectLinearizability, ObjectResult, check_object
+from raftstorm.checkers.objects.checker import ObjectLinearizability, check_object
 
-__all__ = ["ObjectLinearizability", "ObjectResult", "check_object"]
+__all__ = ["ObjectLinearizability", "check_object"]

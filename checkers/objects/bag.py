@@ -15,10 +15,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence
-from raftstorm.checkers.objects.empty_intervals import Dues, choose, hasten, never_empty
-from raftstorm.checkers.objects.lifetimes import NEVER, Lives
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.models.containers import ADDS, DRAIN, observes_absence
+from raftstorm.checkers.objects.empty_intervals import Deadlines, assign_deadlines, never_empty, schedule_empties
+from raftstorm.checkers.objects.lifetimes import NEVER, Lifetimes
+from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "elements one by one, log-linear"
 
@@ -26,15 +26,15 @@ NAME: Final = "elements one by one, log-linear"
 def decide(actions: Sequence[Action]) -> Outcome:
     """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
     one = len({a.call.input if a.call.f in ADDS else a.call.output for a in actions}) == 1
-    if one and not any(action.call.f == DRAIN or asks_for_absence(action.call) for action in actions):
+    if one and not any(action.call.f == DRAIN or observes_absence(action.call) for action in actions):
         return _counted(actions)
-    lives = Lives(actions)
-    if lives.wrong is not None:
-        return lives.wrong
-    if not choose(lives, Dues(lives, {}).moments(lives)):
-        return never_empty(lives)
-    hasten(lives, {})
-    return Linearizable(_witness(lives))
+    lifetimes = Lifetimes(actions)
+    if lifetimes.violation is not None:
+        return lifetimes.violation
+    if not schedule_empties(lifetimes, Deadlines(lifetimes, {}).moments(lifetimes)):
+        return never_empty(lifetimes)
+    assign_deadlines(lifetimes, {})
+    return Linearizable(_witness(lifetimes))
 
 
 def _counted(actions: Sequence[Action]) -> Outcome:
@@ -42,23 +42,23 @@ def _counted(actions: Sequence[Action]) -> Outcome:
     takes = sorted((a for a in actions if a.call.f not in ADDS and a.certain), key=lambda a: a.returned)
     for at, take in enumerate(takes):
         if at >= len(adds) or adds[at].invoked > take.returned:
-            return Contradiction(takes[: at + 1])
+            return Violation(takes[: at + 1])
     order = [(add.invoked, 0, add) for at, add in enumerate(adds) if add.certain or at < len(takes)]
     order += [(take.returned - 1, 1, take) for take in takes]
     order.sort(key=lambda each: each[:2])
     return Linearizable([action for _, _, action in order])
 
 
-def _witness(lives: Lives) -> list[Action]:
+def _witness(lifetimes: Lifetimes) -> list[Action]:
     """Builds the linearization, as in fifo.py but without ordering the elements."""
-    empties = sorted(lives.empties, key=lambda empty: empty.moment)
+    empties = sorted(lifetimes.empties, key=lambda empty: empty.moment)
     boundaries = [empty.moment for empty in empties]
     found = [(empty.moment, epoch, 2, empty.action) for epoch, empty in enumerate(empties)]
-    for life in lives:
-        epoch = bisect_left(boundaries, life.taken_from)
-        added = max(life.added_from, boundaries[epoch - 1] if epoch else -NEVER)
-        found.append((added, epoch, 0, life.add))
-        if life.take is not None:
-            found.append((max(added, life.taken_from), epoch, 1, life.take))
+    for lifetime in lifetimes:
+        epoch = bisect_left(boundaries, lifetime.taken_from)
+        added = max(lifetime.added_from, boundaries[epoch - 1] if epoch else -NEVER)
+        found.append((added, epoch, 0, lifetime.add))
+        if lifetime.take is not None:
+            found.append((max(added, lifetime.taken_from), epoch, 1, lifetime.take))
     found.sort(key=lambda each: each[:3])
     return [each[3] for each in found]

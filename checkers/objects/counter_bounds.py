@@ -15,13 +15,13 @@ from itertools import accumulate
 from typing import Final, cast
 
 from raftstorm.checkers.models import Action, Call
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach
+from raftstorm.checkers.objects.outcome import Linearizable, NotApplicable, Outcome, Violation
 
 NAME: Final = "sums between two reads"
 BEFORE_ALL: Final = -(1 << 62)
 
 
-class _Sums:
+class _PrefixSums:
     """Prefix sums of additions over time."""
 
     def __init__(self, moments: Iterable[tuple[int, int]]) -> None:
@@ -38,9 +38,9 @@ class _Bounds:
 
     def __init__(self, adds: Sequence[Action], sign: int) -> None:
         own = [(add, number) for add in adds if (number := sign * cast(int, add.call.input)) > 0]
-        self._sent = _Sums((add.invoked, number) for add, number in own)
-        self._certainly_sent = _Sums((add.invoked, number) for add, number in own if add.certain)
-        self._done = _Sums((add.returned, number) for add, number in own if add.certain)
+        self._sent = _PrefixSums((add.invoked, number) for add, number in own)
+        self._certainly_sent = _PrefixSums((add.invoked, number) for add, number in own if add.certain)
+        self._done = _PrefixSums((add.returned, number) for add, number in own if add.certain)
 
     def most(self, first: Action, second: Action) -> int:
         return self._sent.before(second.returned) - self._done.before(first.invoked)
@@ -50,14 +50,12 @@ class _Bounds:
         return max(0, self._done.before(second.invoked) - self._certainly_sent.before(first.returned))
 
 
-def decide(actions: Sequence[Action], *, begins_new: bool) -> Outcome:
-    """Checks the bounds, or raises OutOfReach if they are inconclusive. `begins_new` means that the counter starts at
-    0.
-    """
+def decide(actions: Sequence[Action], *, starts_at_zero: bool) -> Outcome:
+    """Checks the bounds. Raises NotApplicable if they are inconclusive."""
     adds = [action for action in actions if action.call.f == "add"]
     increments, decrements = _Bounds(adds, 1), _Bounds(adds, -1)
     reads = [action for action in actions if action.call.f == "read" and action.certain]
-    if begins_new:
+    if starts_at_zero:
         reads.append(Action(Call("read", None, 0), True, BEFORE_ALL, BEFORE_ALL + 1))
     if len(reads) < 2:
         return Linearizable(sorted((a for a in actions if a.certain), key=lambda a: a.invoked))
@@ -71,5 +69,5 @@ def decide(actions: Sequence[Action], *, begins_new: bool) -> Outcome:
         change = cast(int, second.call.output) - cast(int, first.call.output)
         least = increments.least(first, second) - decrements.most(first, second)
         if not least <= change <= increments.most(first, second) - decrements.least(first, second):
-            return Contradiction([a for a in actions if a.certain and a.returned <= second.returned])
-    raise OutOfReach("every pair of reads is within its bounds")
+            return Violation([a for a in actions if a.certain and a.returned <= second.returned])
+    raise NotApplicable("every pair of reads is within its bounds")

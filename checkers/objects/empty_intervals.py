@@ -20,35 +20,35 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.lifetimes import NEVER, Empty, Life, Lives
-from raftstorm.checkers.objects.outcome import Contradiction, once
-from raftstorm.checkers.objects.segment_tree import Counts
+from raftstorm.checkers.objects.lifetimes import NEVER, EmptyObservation, Lifetime, Lifetimes
+from raftstorm.checkers.objects.outcome import Violation, deduplicate
+from raftstorm.checkers.objects.segment_tree import SegmentTree
 
-Due = tuple[int, Sequence[Action]]
+Deadline = tuple[int, Sequence[Action]]
 """An element's removal deadline, and the actions that impose it."""
 
 
-class Dues:
+class Deadlines:
     """The removal deadlines of the lost elements."""
 
-    def __init__(self, lives: Lives, due: Mapping[object, Due]) -> None:
+    def __init__(self, lifetimes: Lifetimes, due: Mapping[object, Deadline]) -> None:
         """Computes the slack. Elements missing from `due` have no deadline."""
-        self.takings = sorted(take.invoked for take in lives.unknown_takes)
-        self._lost = [life for life in lives if life.lost]
-        self._due = {life.element: due[life.element][0] for life in self._lost if life.element in due}
+        self.removal_starts = sorted(take.invoked for take in lifetimes.unknown_takes)
+        self._lost = [lifetime for lifetime in lifetimes if lifetime.lost]
+        self._due = {lifetime.element: due[lifetime.element][0] for lifetime in self._lost if lifetime.element in due}
         deadlines = sorted(self._due.values())
-        slack = [at - bisect_right(deadlines, begin) for at, begin in enumerate(self.takings)]
-        self._slack = Counts([*slack, len(self.takings) - len(deadlines)])
+        slack = [at - bisect_right(deadlines, begin) for at, begin in enumerate(self.removal_starts)]
+        self._slack = SegmentTree([*slack, len(self.removal_starts) - len(deadlines)])
 
     def can_be_met(self) -> bool:
-        return self._slack.least(0, len(self.takings) + 1) >= 0
+        return self._slack.least(0, len(self.removal_starts) + 1) >= 0
 
-    def moments(self, lives: Lives) -> list[int]:
+    def moments(self, lifetimes: Lifetimes) -> list[int]:
         """Returns the event moments at which the container can have been empty, in order."""
-        lost = sorted(self._lost, key=lambda life: life.added_by)
+        lost = sorted(self._lost, key=lambda lifetime: lifetime.added_by)
         found: list[int] = []
         present = 0
-        for moment in uncovered([life for life in lives if not life.lost], events_of(lives)):
+        for moment in uncovered([lifetime for lifetime in lifetimes if not lifetime.lost], bound_moments(lifetimes)):
             while present < len(lost) and lost[present].added_by <= moment:
                 self._lower(lost[present])
                 present += 1
@@ -56,30 +56,30 @@ class Dues:
                 found.append(moment)
         return found
 
-    def _lower(self, life: Life) -> None:
+    def _lower(self, lifetime: Lifetime) -> None:
         """Counts the element for every j that did not include it yet. Past values of j are never queried again."""
-        due = self._due.get(life.element, NEVER)
-        end = bisect_left(self.takings, due) if due < NEVER else len(self.takings) + 1
+        due = self._due.get(lifetime.element, NEVER)
+        end = bisect_left(self.removal_starts, due) if due < NEVER else len(self.removal_starts) + 1
         self._slack.add(0, end, -1)
 
     def _can_be_empty(self, moment: int) -> bool:
-        return self._slack.least(bisect_right(self.takings, moment), len(self.takings) + 1) >= 0
+        return self._slack.least(bisect_right(self.removal_starts, moment), len(self.removal_starts) + 1) >= 0
 
 
-def events_of(lives: Lives) -> list[int]:
+def bound_moments(lifetimes: Lifetimes) -> list[int]:
     """Returns the moments at which any bound changes, in order."""
-    found = {empty.begin for empty in lives.empties}
-    for life in lives:
-        found |= {life.added_from, life.added_by, life.taken_from, life.taken_by}
-    found |= {take.invoked for take in lives.unknown_takes}
+    found = {empty.begin for empty in lifetimes.empties}
+    for lifetime in lifetimes:
+        found |= {lifetime.added_from, lifetime.added_by, lifetime.taken_from, lifetime.taken_by}
+    found |= {take.invoked for take in lifetimes.unknown_takes}
     found.discard(NEVER)
     return sorted(found)
 
 
-def uncovered(lives: Iterable[Life], events: Iterable[int]) -> Iterator[int]:
+def uncovered(lifetimes: Iterable[Lifetime], events: Iterable[int]) -> Iterator[int]:
     """Yields the moments at which no element is certainly present."""
-    steps = [(life.added_by, 1) for life in lives if life.added_by < life.taken_from]
-    steps += [(life.taken_from, -1) for life in lives if life.added_by < life.taken_from]
+    steps = [(lifetime.added_by, 1) for lifetime in lifetimes if lifetime.added_by < lifetime.taken_from]
+    steps += [(lifetime.taken_from, -1) for lifetime in lifetimes if lifetime.added_by < lifetime.taken_from]
     steps.sort()
     present = at = 0
     for moment in events:
@@ -90,55 +90,55 @@ def uncovered(lives: Iterable[Life], events: Iterable[int]) -> Iterator[int]:
             yield moment
 
 
-def choose(lives: Lives, possible: Sequence[int]) -> bool:
+def schedule_empties(lifetimes: Lifetimes, possible: Sequence[int]) -> bool:
     """Gives each empty observation its first feasible moment. Returns False if one has none."""
-    for empty in lives.empties:
+    for empty in lifetimes.empties:
         at = bisect_left(possible, empty.begin)
         empty.moment = possible[at] if at < len(possible) else NEVER
-    return all(empty.moment < empty.end for empty in lives.empties)
+    return all(empty.moment < empty.end for empty in lifetimes.empties)
 
 
-def hasten(lives: Lives, due: Mapping[object, Due]) -> None:
+def assign_deadlines(lifetimes: Lifetimes, due: Mapping[object, Deadline]) -> None:
     """Sets the deadline of each element that must be removed, and assigns indeterminate removals to lost ones."""
-    empties = sorted(lives.empties, key=lambda empty: empty.moment)
+    empties = sorted(lifetimes.empties, key=lambda empty: empty.moment)
     moments = [empty.moment for empty in empties]
-    scheduled: list[tuple[int, Life]] = []
-    for life in lives:
-        if life.taken_by < NEVER:
+    scheduled: list[tuple[int, Lifetime]] = []
+    for lifetime in lifetimes:
+        if lifetime.taken_by < NEVER:
             continue
-        end, cause = due.get(life.element, (NEVER, ()))
-        at = bisect_left(moments, life.added_by)
+        end, cause = due.get(lifetime.element, (NEVER, ()))
+        at = bisect_left(moments, lifetime.added_by)
         if at < len(empties) and empties[at].due < end:
             end, cause = empties[at].due, (empties[at].action,)
         if end == NEVER:
-            life.stays()
+            lifetime.mark_never_removed()
         else:
-            life.because = cause
-            scheduled.append((end, life))
+            lifetime.causes = cause
+            scheduled.append((end, lifetime))
     scheduled.sort(key=lambda each: each[0])
-    removals = iter(lives.unknown_takes)
-    for end, life in scheduled:
-        if life.lost:
+    removals = iter(lifetimes.unknown_takes)
+    for end, lifetime in scheduled:
+        if lifetime.lost:
             take = next(removals)
-            life.taken(take, take.invoked, end)
-        elif life.taken_from < end:
-            life.taken_by = end
+            lifetime.taken(take, take.invoked, end)
+        elif lifetime.taken_from < end:
+            lifetime.taken_by = end
 
 
-def never_empty(lives: Lives) -> Contradiction:
+def never_empty(lifetimes: Lifetimes) -> Violation:
     """Builds the contradiction for an empty observation that has no feasible moment."""
-    empty = min((empty for empty in lives.empties if empty.moment >= empty.end), key=lambda empty: empty.end)
-    present = cover((life for life in lives if not (life.lost and lives.unknown_takes)), empty)
-    blamed = list(lives) if present is None else present
-    return Contradiction(once([empty.action, *(action for life in blamed for action in life.actions())]))
+    empty = min((empty for empty in lifetimes.empties if empty.moment >= empty.end), key=lambda empty: empty.end)
+    present = cover((lifetime for lifetime in lifetimes if not (lifetime.lost and lifetimes.unknown_takes)), empty)
+    blamed = list(lifetimes) if present is None else present
+    return Violation(deduplicate([empty.action, *(action for lifetime in blamed for action in lifetime.actions())]))
 
 
-def cover(lives: Iterable[Life], empty: Empty) -> list[Life] | None:
+def cover(lifetimes: Iterable[Lifetime], empty: EmptyObservation) -> list[Lifetime] | None:
     """Returns a few elements whose presence covers the whole observation, or None if there are none."""
-    present = sorted(lives, key=lambda life: life.added_by)
-    chain: list[Life] = []
+    present = sorted(lifetimes, key=lambda lifetime: lifetime.added_by)
+    chain: list[Lifetime] = []
     at, moment = 0, empty.begin
-    longest: Life | None = None
+    longest: Lifetime | None = None
     while moment < empty.end:
         while at < len(present) and present[at].added_by <= moment:
             if longest is None or present[at].taken_from > longest.taken_from:

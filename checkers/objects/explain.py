@@ -25,38 +25,40 @@ from dataclasses import dataclass
 from typing import cast
 
 from raftstorm.checkers.canonical import canonical, from_canonical
-from raftstorm.checkers.counterexample import MOST_TOLD, Case, Story, at_most, listed, together
+from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, at_most, join_and, join_limited
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.operation_text import at, value
 from raftstorm.checkers.models import Action, Model
-from raftstorm.checkers.models.containers import ADDS, Container, asks_for_absence, found_empty, mentioned
+from raftstorm.checkers.models.containers import ADDS, Container, found_empty, known_elements, observes_absence
 from raftstorm.checkers.models.model import Value
-from raftstorm.checkers.models.sets import shown_twice
-from raftstorm.checkers.objects import operation_text as words
+from raftstorm.checkers.models.sets import duplicate_element
+from raftstorm.checkers.objects import operation_text as fmt
 from raftstorm.checkers.objects.initial_value_hint import hint
-from raftstorm.checkers.objects.shrink import Shrunk
+from raftstorm.checkers.objects.shrink import Counterexample
 from raftstorm.checkers.verdict import Anomaly
 
 
-def explain(model: Model, shrunk: Shrunk, operations: Sequence[Operation], *, begun: bool = False) -> Anomaly:
-    """Builds the anomaly for one object. `begun` is True if an initial value was given.
+def explain(
+    model: Model, counterexample: Counterexample, operations: Sequence[Operation], *, has_initial: bool = False
+) -> Anomaly:
+    """Builds the anomaly for one object. `has_initial` is True if an initial value was given.
 
     The details contain `minimal` (False if shrinking was cut short), `also_told_of` (other operations in the text),
     `possible` (related operations outside the counterexample) and `cut` (see prefix_removal.py).
     """
-    case = _Case(shrunk, operations, model, begun)
+    case = _Case(counterexample, operations, model, has_initial)
     kind, text, also = case.describe()
     return Anomaly(
         kind=kind,
         text=text,
-        operations=[action.invoked for action in shrunk.core],
+        operations=[action.invoked for action in counterexample.core],
         key=operations[0].key,
         details={
-            "minimal": shrunk.minimal,
+            "minimal": counterexample.minimal,
             "also_told_of": [op.invoked for op in also],
-            "possible": [action.invoked for action in shrunk.context[:MOST_TOLD]],
-            "cut": shrunk.cut,
+            "possible": [action.invoked for action in counterexample.context[:MAX_DESCRIBED]],
+            "cut": counterexample.cut,
         },
     )
 
@@ -72,11 +74,11 @@ class _ElementHistory:
 
 @dataclass(frozen=True)
 class _Case(Case[Action]):
-    shrunk: Shrunk
+    counterexample: Counterexample
     model: Model
-    begun: bool
+    has_initial: bool
 
-    def describe(self) -> Story:
+    def describe(self) -> Description:
         patterns = (
             self._shown_twice,
             self._single_operation,
@@ -89,70 +91,72 @@ class _Case(Case[Action]):
         )
         return next((described for pattern in patterns if (described := pattern())), None) or self._generic()
 
-    def _single_operation(self) -> Story | None:
+    def _single_operation(self) -> Description | None:
         """Describes a single operation that returned an element that had not been added."""
         if len(self.core) > 1:
             return None
         op = self.op(self.core[0])
         for element in _needed(self.core[0]):
-            adds = [o for o in self.operations if o.f in (*ADDS, "add") and canonical(words.asked(o)) == element]
+            adds = [o for o in self.operations if o.f in (*ADDS, "add") and canonical(fmt.argument_of(o)) == element]
             failed = [add for add in adds if add.outcome is EventType.FAIL and add.invoked < op.returned]
             possible = [add for add in adds if add.outcome is not EventType.FAIL]
             if possible and possible[0].invoked < op.returned:
                 continue
             if failed:
-                text = f"{words.did(op)}, but {words.sent(failed[0])} and certainly failed"
+                text = f"{fmt.past_tense(op)}, but {fmt.sent(failed[0])} and certainly failed"
                 return "element-of-failed-add", text, failed[:1]
             if possible:
-                text = f"{words.did(op)}, before {words.sent(possible[0])}"
+                text = f"{fmt.past_tense(op)}, before {fmt.sent(possible[0])}"
                 return "element-from-future", text + self._initial_hint(op), possible[:1]
-            text = f"{words.did(op)}, but nobody {'had' if adds else 'ever'} added {_format_element(element)}"
+            text = (
+                f"{fmt.past_tense(op)}, but no operation {'had' if adds else 'ever'} added {_format_element(element)}"
+            )
             return "element-from-nowhere", text + " by then" * bool(adds) + self._initial_hint(op), ()
         return None
 
     def _initial_hint(self, op: Operation) -> str:
-        return "" if self.begun else hint(self.model, op, self.operations)
+        return "" if self.has_initial else hint(self.model, op, self.operations)
 
-    def _shown_twice(self) -> Story | None:
-        element = shown_twice(self.core[0].call)
+    def _shown_twice(self) -> Description | None:
+        element = duplicate_element(self.core[0].call)
         if element is None:
             return None
         return (
             "seen-twice",
-            f"{words.did(self.op(self.core[0]))}, though a set has {_format_element(element)} once at most",
+            f"{fmt.past_tense(self.op(self.core[0]))}, though a set can contain {_format_element(element)} only once",
             (),
         )
 
-    def _already_removed(self) -> Story | None:
+    def _already_removed(self) -> Description | None:
         """Describes the removal of an element that was already removed before the cut."""
-        cut, taken = self.shrunk.cut, mentioned(self.core[0].call)
+        cut, taken = self.counterexample.cut, known_elements(self.core[0].call)
         if cut is None or len(self.core) > 1 or len(taken) != 1 or self.core[0].call.f in ADDS:
             return None
         ended = [op for op in self.operations if op.outcome is EventType.OK and op.returned < cut and op.f not in ADDS]
         others = [op for op in ended if canonical(op.value) == taken[0]]
         sent = [op for op in self.operations if op.outcome is not EventType.FAIL and op.invoked < self.core[0].returned]
-        times = sum(op.f in ADDS and canonical(words.asked(op)) == taken[0] for op in sent)
+        times = sum(op.f in ADDS and canonical(fmt.argument_of(op)) == taken[0] for op in sent)
         if not 0 < times <= len(others):
             return None
-        described = together([words.did(op) for op in (*others[:MOST_TOLD], self.op(self.core[0]))])
+        described = join_and([fmt.past_tense(op) for op in (*others[:MAX_DESCRIBED], self.op(self.core[0]))])
         return "taken-twice", f"{described}, though it was added {at_most(times)}", others
 
-    def _removed_twice(self) -> Story | None:
+    def _removed_twice(self) -> Description | None:
         if len(self.core) < 2 or any(action.call.f in ADDS for action in self.core):
             return None
-        taken = Counter(element for action in self.core for element in set(mentioned(action.call)))
-        added = Counter(action.call.input for action in self.shrunk.context if action.call.f in ADDS)
+        taken = Counter(element for action in self.core for element in set(known_elements(action.call)))
+        added = Counter(action.call.input for action in self.counterexample.context if action.call.f in ADDS)
         for element, times in taken.items():
             if added[element] < times == len(self.core):
-                described = together([words.did(self.op(action)) for action in self.core])
+                described = join_and([fmt.past_tense(self.op(action)) for action in self.core])
                 subject = _format_element(element) if len(taken) > 1 else "it"
                 return "taken-twice", f"{described}, though {subject} was added {at_most(added[element])}", ()
         return None
 
     def _visits(self) -> list[_ElementHistory]:
         visits: dict[Value, _ElementHistory] = {}
-        for action in (*self.core, *self.shrunk.context):
-            for element in mentioned(action.call):
+        for action in (*self.core, *self.counterexample.context):
+            for element in known_elements(action.call):
                 visit = visits.setdefault(element, _ElementHistory(element))
                 if action.call.f in ADDS:
                     visit.add = visit.add or action
@@ -160,29 +164,29 @@ class _Case(Case[Action]):
                     visit.take = visit.take or action
         return list(visits.values())
 
-    def _not_empty(self) -> Story | None:
+    def _not_empty(self) -> Description | None:
         """Describes an empty response, or an incomplete drain, while an element was present."""
-        empty = next((action for action in self.core if asks_for_absence(action.call)), None)
+        empty = next((action for action in self.core if observes_absence(action.call)), None)
         if empty is None:
             return None
         visits = [visit for visit in self._visits() if visit.add in self.core]
-        visits = [visit for visit in visits if visit.element not in mentioned(empty.call)]
+        visits = [visit for visit in visits if visit.element not in known_elements(empty.call)]
         described = {empty.invoked, *(each.invoked for visit in visits for each in (visit.add, visit.take) if each)}
         if not visits or not all(action.invoked in described for action in self.core):
             return None
-        inside = "; ".join(self._inside(visit) for visit in visits[:MOST_TOLD])
+        inside = "; ".join(self._inside(visit) for visit in visits[:MAX_DESCRIBED])
         also = self._outside(*(visit.take for visit in visits))
         what = "an element" if found_empty(empty.call) else "other elements"
-        return "not-empty", f"{words.between(self.op(empty))}, though it held {what}: {inside}", also
+        return "not-empty", f"{fmt.with_interval(self.op(empty))}, though it held {what}: {inside}", also
 
     def _inside(self, visit: _ElementHistory) -> str:
         assert visit.add is not None
-        text = words.had_been(self.op(visit.add))
+        text = fmt.acknowledged(self.op(visit.add))
         if visit.take is None:
             return f"{text}, and no operation is known to have removed it"
-        return f"{text}, and {words.sent(self.op(visit.take))}"
+        return f"{text}, and {fmt.sent(self.op(visit.take))}"
 
-    def _pair(self) -> Story | None:
+    def _pair(self) -> Description | None:
         visits = [visit for visit in self._visits() if visit.add is not None]
         if len(visits) != 2 or self.model.name not in ("fifo-queue", "stack"):
             return None
@@ -193,26 +197,26 @@ class _Case(Case[Action]):
             return self._from_below(first, second)
         if second.take is None or first.add.returned > second.add.invoked:
             return None
-        order = f"though {words.had_been(self.op(first.add))}, before {words.sent(self.op(second.add))}"
-        described = words.did(self.op(second.take))
+        order = f"though {fmt.acknowledged(self.op(first.add))}, before {fmt.sent(self.op(second.add))}"
+        described = fmt.past_tense(self.op(second.take))
         if first.take is second.take:
             return "overtaken", f"{described}, {order}", self._outside(second.add)
         if first.take is None:
-            text = f"{described}, and nobody is known to have dequeued {_format_element(first.element)} before, {order}"
+            text = f"{described}, and no known dequeue returned {_format_element(first.element)} before, {order}"
             return "lost-element", text, ()
         removal = self.op(first.take)
-        text = f"{described}, before {words.sent(removal)} (it {_format_response(removal)}), {order}"
+        text = f"{described}, before {fmt.sent(removal)} (it {_format_response(removal)}), {order}"
         return "overtaken", text, self._outside(first.take, second.add)
 
-    def _from_below(self, below: _ElementHistory, above: _ElementHistory) -> Story | None:
+    def _from_below(self, below: _ElementHistory, above: _ElementHistory) -> Description | None:
         if below.take is None or below.add is None or above.add is None or below.add.returned > above.add.invoked:
             return None
         if above.add.returned > below.take.invoked:
             return None
-        gone = f"and {words.sent(self.op(above.take))}" if above.take else "and nobody is known to have popped it"
-        order = f"{words.had_been(self.op(below.add))}, before {words.sent(self.op(above.add))}"
+        gone = f"and {fmt.sent(self.op(above.take))}" if above.take else "and no known pop returned it"
+        order = f"{fmt.acknowledged(self.op(below.add))}, before {fmt.sent(self.op(above.add))}"
         text = (
-            f"{words.did(self.op(below.take))}, while {_format_element(above.element)} was on top of it: {order}; "
+            f"{fmt.past_tense(self.op(below.take))}, while {_format_element(above.element)} was on top of it: {order}; "
             f"that had been acknowledged before the pop was sent, {gone}"
         )
         return "taken-from-below", text, self._outside(above.take, below.add)
@@ -220,7 +224,7 @@ class _Case(Case[Action]):
     def _outside(self, *actions: Action | None) -> list[Operation]:
         return [self.op(action) for action in actions if action is not None and action not in self.core]
 
-    def _missed(self) -> Story | None:
+    def _missed(self) -> Description | None:
         """Describes a set lookup that missed an element added earlier."""
         adds = [action for action in self.core if action.call.f == "add"]
         if self.model.name != "set" or len(self.core) != 2 or len(adds) != 1:
@@ -229,46 +233,52 @@ class _Case(Case[Action]):
         if adds[0].returned > lookup.invoked or _saw(lookup, adds[0].call.input):
             return None
         without = "" if lookup.call.f == "contains" else f" without {_format_element(adds[0].call.input)}"
-        return ("lost-element", f"{words.did(self.op(lookup))}{without}, after {words.had_been(self.op(adds[0]))}", ())
+        return (
+            "lost-element",
+            f"{fmt.past_tense(self.op(lookup))}{without}, after {fmt.acknowledged(self.op(adds[0]))}",
+            (),
+        )
 
-    def _lock_conflict(self) -> Story | None:
+    def _lock_conflict(self) -> Description | None:
         """Describes two lock operations that conflict regardless of earlier ones."""
         if len(self.core) != 2 or self.core[0].call.f != "acquire":
             return None
         first, second = map(self.op, self.core)
         if second.f == "release":
-            text = f"{words.did(second)}, though it was held since {words.did(first)}"
+            text = f"{fmt.past_tense(second)}, though it was held since {fmt.past_tense(first)}"
             return ("foreign-release", text, ()) if first.returned < second.invoked else None
         if second.f != "acquire":
             return None
         tokens = first.value, second.value
         if self.model.name == "fenced-mutex" and first.returned < second.invoked and tokens[0] >= tokens[1]:
-            return "token-did-not-grow", f"{words.did(second)}, after {words.did(first)}", ()
-        text = f"{words.between(first)} and {words.between(second)}, and nobody can have released it in between"
+            return "token-did-not-grow", f"{fmt.past_tense(second)}, after {fmt.past_tense(first)}", ()
+        text = f"{fmt.with_interval(first)} and {fmt.with_interval(second)}, with no possible release in between"
         return "held-twice", text, ()
 
-    def _generic(self) -> Story:
-        described = [words.between(self.op(action)) for action in self.core]
+    def _generic(self) -> Description:
+        described = [fmt.with_interval(self.op(action)) for action in self.core]
         if len(described) == 1:
             notes = self._initial_hint(self.op(self.core[0])) + self._contents_at_cut()
             text = f"{described[0]}, which no valid order allows{notes}"
             return "not-linearizable", text, ()
         return (
             "not-linearizable",
-            f"these operations have no valid order: {listed(described)}{self._contents_at_cut()}",
+            f"these operations have no valid order: {join_limited(described)}{self._contents_at_cut()}",
             (),
         )
 
     def _contents_at_cut(self) -> str:
         """Describes the object's possible contents at the cut, if there is one."""
-        cut = self.shrunk.cut
+        cut = self.counterexample.cut
         if cut is None or (self.model.name not in ("counter", "set") and not isinstance(self.model, Container)):
             return ""
         moment = at(self.by_index[cut].invoke.time)
         if not isinstance(self.model, Container):
             return f" (whatever the {self.model.name} held {moment})"
-        left = [_format_element(a.call.input) for a in self.shrunk.context if a.call.f in ADDS and a.invoked < cut]
-        return f" ({f'of these, only {together(left)}' if left else 'none of these'} can have been present {moment})"
+        left = [
+            _format_element(a.call.input) for a in self.counterexample.context if a.call.f in ADDS and a.invoked < cut
+        ]
+        return f" ({f'of these, only {join_and(left)}' if left else 'none of these'} can have been present {moment})"
 
 
 def _needed(action: Action) -> Sequence[Value]:
@@ -278,7 +288,7 @@ def _needed(action: Action) -> Sequence[Value]:
         return (call.input,)
     if call.f == "read" and isinstance(call.output, frozenset):
         return tuple(call.output)
-    return () if call.f in ADDS else mentioned(call)
+    return () if call.f in ADDS else known_elements(call)
 
 
 def _saw(lookup: Action, element: Value) -> bool:

@@ -47,93 +47,106 @@ from itertools import accumulate
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.empty_intervals import Due, Dues, choose, hasten, never_empty
-from raftstorm.checkers.objects.lifetimes import NEVER, Life, Lives
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, once
+from raftstorm.checkers.objects.empty_intervals import (
+    Deadline,
+    Deadlines,
+    assign_deadlines,
+    never_empty,
+    schedule_empties,
+)
+from raftstorm.checkers.objects.lifetimes import NEVER, Lifetime, Lifetimes
+from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation, deduplicate
 
 NAME: Final = "order of elements, log-linear (after Henzinger, Sezgin and Vafeiadis; Lee and Mathur)"
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
     """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
-    lives = Lives(actions, ordered_drains=True)
-    return lives.wrong or _assign_lost(lives) or _find_inversion(lives) or Linearizable(_witness(lives))
+    lifetimes = Lifetimes(actions, ordered_drains=True)
+    return (
+        lifetimes.violation
+        or _assign_lost(lifetimes)
+        or _find_inversion(lifetimes)
+        or Linearizable(_witness(lifetimes))
+    )
 
 
-def _assign_lost(lives: Lives) -> Contradiction | None:
+def _assign_lost(lifetimes: Lifetimes) -> Violation | None:
     """Steps 3 and 4: schedules the empty dequeues, and assigns indeterminate dequeues to lost elements."""
-    open_ended = [life for life in lives if life.taken_by == NEVER]
-    if not open_ended and not lives.empties:
+    open_ended = [lifetime for lifetime in lifetimes if lifetime.taken_by == NEVER]
+    if not open_ended and not lifetimes.empties:
         return None
-    due = _deadlines(lives, open_ended)
-    deadlines = Dues(lives, due)
+    due = _deadlines(lifetimes, open_ended)
+    deadlines = Deadlines(lifetimes, due)
     if not deadlines.can_be_met():
-        blamed = [life for life in open_ended if life.lost and life.element in due]
-        return Contradiction(once(each for life in blamed for each in (life.add, *due[life.element][1])))
-    if not choose(lives, deadlines.moments(lives)):
-        return never_empty(lives)
-    hasten(lives, due)
+        blamed = [lifetime for lifetime in open_ended if lifetime.lost and lifetime.element in due]
+        return Violation(deduplicate(each for lifetime in blamed for each in (lifetime.add, *due[lifetime.element][1])))
+    if not schedule_empties(lifetimes, deadlines.moments(lifetimes)):
+        return never_empty(lifetimes)
+    assign_deadlines(lifetimes, due)
     return None
 
 
-def _deadlines(lives: Lives, open_ended: Iterable[Life]) -> dict[object, Due]:
+def _deadlines(lifetimes: Lifetimes, open_ended: Iterable[Lifetime]) -> dict[object, Deadline]:
     """Gives each open-ended element the earliest removal deadline of any element added after it."""
-    closed = sorted((life for life in lives if life.taken_by < NEVER), key=lambda life: life.added_from)
-    first: list[Life | None] = [None]
-    for life in reversed(closed):
-        first.append(life if first[-1] is None or life.taken_by < first[-1].taken_by else first[-1])
+    closed = sorted(
+        (lifetime for lifetime in lifetimes if lifetime.taken_by < NEVER), key=lambda lifetime: lifetime.added_from
+    )
+    first: list[Lifetime | None] = [None]
+    for lifetime in reversed(closed):
+        first.append(lifetime if first[-1] is None or lifetime.taken_by < first[-1].taken_by else first[-1])
     first.reverse()
-    starts = [life.added_from for life in closed]
-    found: dict[object, Due] = {}
-    for life in open_ended:
-        if (later := first[bisect_left(starts, life.added_by)]) is not None:
-            found[life.element] = later.taken_by, [*later.actions(), *later.because]
+    starts = [lifetime.added_from for lifetime in closed]
+    found: dict[object, Deadline] = {}
+    for lifetime in open_ended:
+        if (later := first[bisect_left(starts, lifetime.added_by)]) is not None:
+            found[lifetime.element] = later.taken_by, [*later.actions(), *later.causes]
     return found
 
 
-def _find_inversion(lives: Lives) -> Contradiction | None:
+def _find_inversion(lifetimes: Lifetimes) -> Violation | None:
     """Step 2: finds an element that was added before another but removed after it."""
-    by_added = sorted(lives, key=lambda life: life.added_by)
+    by_added = sorted(lifetimes, key=lambda lifetime: lifetime.added_by)
     at, latest = 0, None
-    for life in sorted(lives, key=lambda life: life.added_from):
-        while at < len(by_added) and by_added[at].added_by <= life.added_from:
+    for lifetime in sorted(lifetimes, key=lambda lifetime: lifetime.added_from):
+        while at < len(by_added) and by_added[at].added_by <= lifetime.added_from:
             if latest is None or by_added[at].taken_from > latest.taken_from:
                 latest = by_added[at]
             at += 1
-        if latest is not None and life.taken_by < NEVER and life.taken_by <= latest.taken_from:
-            pair = [*latest.actions(), *life.actions(), *latest.because, *life.because]
-            return Contradiction(once(pair))
+        if latest is not None and lifetime.taken_by < NEVER and lifetime.taken_by <= latest.taken_from:
+            pair = [*latest.actions(), *lifetime.actions(), *latest.causes, *lifetime.causes]
+            return Violation(deduplicate(pair))
     return None
 
 
-def _witness(lives: Lives) -> list[Action]:
+def _witness(lifetimes: Lifetimes) -> list[Action]:
     """Builds the linearization, following steps 1 and 3."""
-    empties = sorted(lives.empties, key=lambda empty: empty.moment)
+    empties = sorted(lifetimes.empties, key=lambda empty: empty.moment)
     boundaries = [empty.moment for empty in empties]
-    by_epoch: dict[int, list[Life]] = {}
-    for life in lives:
-        by_epoch.setdefault(bisect_left(boundaries, life.taken_from), []).append(life)
+    by_epoch: dict[int, list[Lifetime]] = {}
+    for lifetime in lifetimes:
+        by_epoch.setdefault(bisect_left(boundaries, lifetime.taken_from), []).append(lifetime)
     found = [(empty.moment, epoch, 2, empty.action) for epoch, empty in enumerate(empties)]
     for epoch, members in by_epoch.items():
         added = taken = boundaries[epoch - 1] if epoch else -NEVER
-        for life in _in_order(members):
-            added = max(added, life.added_from)
-            found.append((added, epoch, 0, life.add))
-            if life.take is not None:
-                taken = max(taken, added, life.taken_from)
-                found.append((taken, epoch, 1, life.take))
+        for lifetime in _in_order(members):
+            added = max(added, lifetime.added_from)
+            found.append((added, epoch, 0, lifetime.add))
+            if lifetime.take is not None:
+                taken = max(taken, added, lifetime.taken_from)
+                found.append((taken, epoch, 1, lifetime.take))
     found.sort(key=lambda each: each[:3])
     return [each[3] for each in found]
 
 
-def _in_order(members: Sequence[Life]) -> list[Life]:
+def _in_order(members: Sequence[Lifetime]) -> list[Lifetime]:
     """Returns an order that respects both -> and =>: the last part of step 2."""
-    by_added = sorted(members, key=lambda life: life.added_from)
-    starts = [life.added_from for life in by_added]
-    first = [NEVER, *accumulate((life.taken_by for life in reversed(by_added)), min)]
+    by_added = sorted(members, key=lambda lifetime: lifetime.added_from)
+    starts = [lifetime.added_from for lifetime in by_added]
+    first = [NEVER, *accumulate((lifetime.taken_by for lifetime in reversed(by_added)), min)]
 
-    def due(life: Life) -> tuple[int, int, int]:
-        later = len(starts) - bisect_left(starts, life.added_by)
-        return min(life.taken_by, first[later]), life.added_by, life.rank
+    def due(lifetime: Lifetime) -> tuple[int, int, int]:
+        later = len(starts) - bisect_left(starts, lifetime.added_by)
+        return min(lifetime.taken_by, first[later]), lifetime.added_by, lifetime.rank
 
     return sorted(members, key=due)

@@ -27,12 +27,12 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned
+from raftstorm.checkers.models.containers import ADDS, DRAIN, known_elements, observes_absence
 from raftstorm.checkers.objects.lifetimes import NEVER
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "pairing of additions and removals"
-STEPS_BETWEEN_LOOKS: Final = 512
+CHECK_INTERVAL: Final = 512
 """The number of steps between checks of the time limit."""
 EMPTY: Final = -2
 """The element number of a dequeue that found the queue empty."""
@@ -41,7 +41,7 @@ Path: TypeAlias = "tuple[Path, int, Sequence[int], Action] | None"
 """A linked list of steps: the previous path, the moment of a removal, its addition (if any), and the removal."""
 
 
-class Row:
+class ActionList:
     """The additions or the removals, in invocation order and indexed by element."""
 
     def __init__(self, actions: Sequence[Action], elements: Sequence[int]) -> None:
@@ -93,7 +93,7 @@ class Row:
         return ends[position] if position < len(ends) else NEVER
 
 
-class Situation(NamedTuple):
+class SearchState(NamedTuple):
     """A search state. The remaining actions are the open ones, and all from the `next_` indexes on."""
 
     next_add: int
@@ -116,21 +116,21 @@ class Situation(NamedTuple):
 class Move(NamedTuple):
     taken: int
     """The earliest moment of the removal."""
-    sure: bool
+    is_forced: bool
     """True if the pairing is forced."""
     end: int
     """The earlier return of the pair. An empty dequeue invoked after it must follow the pair."""
-    after: Situation
+    after: SearchState
 
 
-class Pairs:
+class PairingSearch:
     def __init__(self, actions: Sequence[Action], budget: Budget) -> None:
         numbers: dict[object, int] = {}
         ordered = sorted(actions, key=lambda action: action.invoked)
         adds = [action for action in ordered if action.call.f in ADDS]
-        self._adds = Row(adds, [numbers.setdefault(action.call.input, len(numbers)) for action in adds])
+        self._adds = ActionList(adds, [numbers.setdefault(action.call.input, len(numbers)) for action in adds])
         steps = [(action, *step) for action in ordered for step in _removals(action, numbers)]
-        self._takes = Row([action for action, _, _ in steps], [element for _, element, _ in steps])
+        self._takes = ActionList([action for action, _, _ in steps], [element for _, element, _ in steps])
         self._follows = [follows for _, _, follows in steps]
         """True for a step of a drain that has to wait for the step before it."""
         self._in_drain = [action.certain and action.call.f == DRAIN for action, _, _ in steps]
@@ -151,7 +151,7 @@ class Pairs:
         steps = 0
         while todo:
             state = todo.pop()
-            if steps % STEPS_BETWEEN_LOOKS == 0:
+            if steps % CHECK_INTERVAL == 0:
                 self._budget.spend()
             steps += 1
             if not state.left:
@@ -166,7 +166,7 @@ class Pairs:
                 moves.sort(key=lambda move: -move.taken)
                 todo += [move.after for move in moves]
         rows = self._adds.actions, self._takes.actions
-        return Contradiction([a for row in rows for a in row if a.certain and a.returned <= self._latest])
+        return Violation([a for row in rows for a in row if a.certain and a.returned <= self._latest])
 
     def _make_state(
         self,
@@ -179,12 +179,12 @@ class Pairs:
         taken: int,
         left: int,
         path: Path,
-    ) -> Situation:
+    ) -> SearchState:
         next_take, takes, take_end = self._takes.opened(next_take, takes, NEVER)
         next_add, adds, add_end = self._adds.opened(next_add, adds, take_end)
-        return Situation(next_add, adds, next_take, takes, unknown, added, taken, add_end, take_end, left, path)
+        return SearchState(next_add, adds, next_take, takes, unknown, added, taken, add_end, take_end, left, path)
 
-    def _moves(self, state: Situation) -> list[Move]:
+    def _moves(self, state: SearchState) -> list[Move]:
         """Returns one forced move, or else all possible moves."""
         ready = [
             at
@@ -202,13 +202,13 @@ class Pairs:
             earliest = min(earliest, max(state.taken, self._unknown[state.unknown].invoked))
         for move in moves:
             after = move.after
-            if move.sure and (
+            if move.is_forced and (
                 move.end <= first_empty or move.taken <= earliest or move.taken < min(after.add_end, after.take_end)
             ):
                 return [move]
         return [*moves, *self._indeterminate_moves(state)]
 
-    def _first_empty_invocation(self, state: Situation) -> int:
+    def _first_empty_invocation(self, state: SearchState) -> int:
         """Returns the first invocation among the remaining operations that found the queue empty."""
         if not self._empties:
             return NEVER
@@ -218,31 +218,31 @@ class Pairs:
         return min([later, *(begin[at] for at in state.takes if element[at] == EMPTY)])
 
     def _after(
-        self, state: Situation, adds: tuple[int, ...], take: int, moment: tuple[int, int], chosen: tuple[int, ...]
-    ) -> Situation:
+        self, state: SearchState, adds: tuple[int, ...], take: int, moment: tuple[int, int], chosen: tuple[int, ...]
+    ) -> SearchState:
         action = self._takes.actions[take]
         takes = tuple(at for at in state.takes if at != take)
         path = (state.path, moment[1], chosen, action)
         left = state.left - action.certain
         return self._make_state(state.next_add, adds, state.next_take, takes, state.unknown, *moment, left, path)
 
-    def _pairs(self, state: Situation, ready: Sequence[int]) -> list[Move]:
+    def _pairs(self, state: SearchState, ready: Sequence[int]) -> list[Move]:
         adds, takes = _grouped(state.adds, self._adds.element), _grouped(ready, self._takes.element)
         found = []
         for element, candidates in takes.items():
             if element in adds:
                 first_adds, one_add = self._adds.firsts(adds[element], state.added, state.next_add, element)
                 first_takes, one_take = self._first_takes(state, candidates, element)
-                sure = one_add and one_take
+                is_forced = one_add and one_take
                 found += [
                     move
                     for add in first_adds
                     for take in first_takes
-                    if (move := self._pair(state, add, take, sure)) is not None
+                    if (move := self._pair(state, add, take, is_forced)) is not None
                 ]
         return found
 
-    def _first_takes(self, state: Situation, ready: Sequence[int], element: int) -> tuple[list[int], bool]:
+    def _first_takes(self, state: SearchState, ready: Sequence[int], element: int) -> tuple[list[int], bool]:
         """Like Row.firsts, except that a step of a drain cannot swap with another removal of the same element."""
         takes = self._takes
         plain = [at for at in ready if not self._in_drain[at]]
@@ -259,16 +259,16 @@ class Pairs:
                 return firsts, False
         return firsts, True
 
-    def _pair(self, state: Situation, add: int, take: int, sure: bool) -> Move | None:
+    def _pair(self, state: SearchState, add: int, take: int, is_forced: bool) -> Move | None:
         added = max(state.added, self._adds.begin[add])
         taken = max(state.taken, added, self._takes.begin[take])
         if taken >= state.take_end:
             return None
         end = min(self._adds.end[add], self._takes.end[take])
         rest = tuple(at for at in state.adds if at != add)
-        return Move(taken, sure, end, self._after(state, rest, take, (added, taken), (add,)))
+        return Move(taken, is_forced, end, self._after(state, rest, take, (added, taken), (add,)))
 
-    def _indeterminate_moves(self, state: Situation) -> Iterator[Move]:
+    def _indeterminate_moves(self, state: SearchState) -> Iterator[Move]:
         """Yields the moves in which the next indeterminate removal takes an element."""
         if state.unknown == len(self._unknown):
             return
@@ -285,7 +285,7 @@ class Pairs:
                 after = (state.next_take, state.takes, used, added, taken, state.left, path)
                 yield Move(taken, False, NEVER, self._make_state(state.next_add, rest, *after))
 
-    def _witness(self, end: Situation) -> list[Action]:
+    def _witness(self, end: SearchState) -> list[Action]:
         """Builds the linearization from the path to a final state."""
         path, steps = end.path, list[tuple[int, Sequence[int], Action]]()
         while path is not None:
@@ -312,8 +312,8 @@ def _removals(action: Action, numbers: Mapping[object, int]) -> list[tuple[int, 
     """Splits an action into dequeues: each one's element number or EMPTY, and whether it follows the previous one."""
     if action.call.f in ADDS:
         return []
-    elements = [numbers.get(element, -1) for element in mentioned(action.call)]
-    if action.certain and asks_for_absence(action.call):
+    elements = [numbers.get(element, -1) for element in known_elements(action.call)]
+    if action.certain and observes_absence(action.call):
         elements.append(EMPTY)
     return [(element, action.certain and at > 0) for at, element in enumerate(elements)]
 
@@ -327,4 +327,4 @@ def _grouped(open_: Sequence[int], element: Sequence[int]) -> dict[int, list[int
 
 def decide(actions: Sequence[Action], budget: Budget) -> Outcome:
     """Decides linearizability for any history of a FIFO queue. Raises OutOfTime."""
-    return Pairs(actions, budget).decide()
+    return PairingSearch(actions, budget).decide()

@@ -18,12 +18,12 @@ from operator import attrgetter
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, mentioned
+from raftstorm.checkers.models.containers import ADDS, DRAIN, known_elements
 from raftstorm.checkers.objects.lifetimes import NEVER
 from raftstorm.checkers.objects.outcome import Linearizable
 
 NAME: Final = "greedy linearization"
-SHORT: Final = 200
+MAX_ACTIONS: Final = 200
 """The maximum number of operations. Longer histories nearly always need backtracking."""
 INVOKED: Final = attrgetter("invoked")
 RETURNED: Final = attrgetter("returned")
@@ -34,9 +34,9 @@ class _Stuck(Exception):
 
 
 class _Greedy:
-    def __init__(self, actions: Sequence[Action], *, last_out: bool) -> None:
-        self._last_out = last_out
-        self._top = -1 if last_out else 0
+    def __init__(self, actions: Sequence[Action], *, lifo: bool) -> None:
+        self._lifo = lifo
+        self._top = -1 if lifo else 0
         self._actions = sorted(actions, key=INVOKED)
         self._returns = sorted([action for action in self._actions if action.certain], key=RETURNED)
         adds = [action for action in self._actions if action.call.f in ADDS]
@@ -62,13 +62,13 @@ class _Greedy:
             left.setdefault(add.call.input, []).append(add.invoked)
         for take in takes:
             end = take.returned
-            moment = end * SHORT
-            for element in mentioned(take.call):
+            moment = end * MAX_ACTIONS
+            for element in known_elements(take.call):
                 if candidates := left.get(element):
-                    at = bisect_left(candidates, end) - 1 if self._last_out and len(candidates) > 1 else 0
+                    at = bisect_left(candidates, end) - 1 if self._lifo and len(candidates) > 1 else 0
                     found[candidates.pop(at)] = moment
                     moment += 1
-        return found if self._last_out else _tighten_deadlines(adds, found)
+        return found if self._lifo else _tighten_deadlines(adds, found)
 
     def run(self) -> None:
         """Builds `order`, or raises _Stuck."""
@@ -99,7 +99,7 @@ class _Greedy:
             self._drains[action.invoked] = action
         elif call.output is None and not self._contents:
             self.order.append(action)
-        elif self._last_out and self._contents and self._contents[-1] == call.output:
+        elif self._lifo and self._contents and self._contents[-1] == call.output:
             self._take(action)
             self._take_at_once()
         else:
@@ -109,8 +109,8 @@ class _Greedy:
         """Applies the open additions that must precede the given one."""
         adds, out = self._adds, self._out
         deadline = out[at]
-        if self._last_out:
-            below = [one for one, add in adds.items() if deadline < out[one] and add.returned * SHORT < deadline]
+        if self._lifo:
+            below = [one for one, add in adds.items() if deadline < out[one] and add.returned * MAX_ACTIONS < deadline]
             for one in sorted(below, key=out.__getitem__, reverse=True):
                 if one in adds:
                     self._add_what_precedes(one)
@@ -125,7 +125,7 @@ class _Greedy:
             return  # It was already applied as a predecessor.
         self._contents.append(action.call.input)
         self.order.append(action)
-        if self._last_out:
+        if self._lifo:
             self._added_at.append(at)
             if action.call.input in self._takes:
                 self._take_at_once()
@@ -141,7 +141,7 @@ class _Greedy:
         if wanted is None:
             while contents:
                 self._take_out(contents[self._top])
-        elif self._last_out:
+        elif self._lifo:
             if not self._exchanged(action):
                 self._add(self._first_add(wanted))  # And it is taken at once.
         else:
@@ -176,7 +176,7 @@ class _Greedy:
     def _drain_at_once(self) -> None:
         """Applies each open drain that matches the whole contents."""
         for drain in list(self._drains.values()):
-            wanted, contents = mentioned(drain.call), self._contents
+            wanted, contents = known_elements(drain.call), self._contents
             if wanted[: len(contents)] != tuple(contents):
                 continue
             left = wanted[len(contents) :]
@@ -209,7 +209,7 @@ class _Greedy:
     def _take(self, action: Action) -> None:
         self.order.append(action)
         self._contents.pop(self._top)
-        if self._last_out and self._out[at := self._added_at.pop()] != (end := action.returned * SHORT):
+        if self._lifo and self._out[at := self._added_at.pop()] != (end := action.returned * MAX_ACTIONS):
             self._swap_removal_times(at, end)
         if not self._contents:
             self._observe_empty()
@@ -237,11 +237,11 @@ def _tighten_deadlines(adds: Sequence[Action], out: dict[int, int]) -> dict[int,
     return {add.invoked: min(out[add.invoked], first[len(begins) - bisect_right(begins, add.returned)]) for add in adds}
 
 
-def attempt(actions: Sequence[Action], *, last_out: bool) -> Linearizable | None:
-    """Returns a linearization, or None if the attempt fails. `last_out` selects a stack."""
-    if len(actions) > SHORT:
+def attempt(actions: Sequence[Action], *, lifo: bool) -> Linearizable | None:
+    """Returns a linearization, or None if the attempt fails. `lifo` selects a stack."""
+    if len(actions) > MAX_ACTIONS:
         return None
-    greedy = _Greedy(actions, last_out=last_out)
+    greedy = _Greedy(actions, lifo=lifo)
     try:
         greedy.run()
     except _Stuck:

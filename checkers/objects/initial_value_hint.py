@@ -13,11 +13,11 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability.operation_text import argument
 from raftstorm.checkers.models import Model
-from raftstorm.checkers.models.model import beginning_with, read_actions
+from raftstorm.checkers.models.model import initial_actions, read_actions
 from raftstorm.checkers.objects.decide import decide
 from raftstorm.checkers.objects.outcome import Linearizable
 
-MOST_LOOKS: Final = 20
+MAX_BUDGET_CHECKS: Final = 20
 """The maximum number of budget checks spent on verifying a hint."""
 
 
@@ -54,11 +54,11 @@ def _returned_elements(op: Operation) -> Sequence[Any]:
 
 
 def _explains(model: Model, value: Any, before: Sequence[Operation], op: Operation) -> bool:
-    checks = iter(range(MOST_LOOKS))
+    checks = iter(range(MAX_BUDGET_CHECKS))
     budget = Budget(seconds_left=lambda: float(next(checks, None) is not None))
     known = [action for action in read_actions(model, before) if not action.certain or action.returned <= op.returned]
     try:
-        actions = beginning_with(model, value) + known
+        actions = initial_actions(model, value) + known
         return isinstance(decide(model, actions, budget).outcome, Linearizable)
     except (OutOfTime, ValueError):
         return False

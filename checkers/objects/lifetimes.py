@@ -7,7 +7,7 @@ while added_by <= m < taken_from. These normalizations preserve the verdict:
 - Elements that no certain operation mentions are dropped.
 - An addition precedes its removal, so `added_by` <= `taken_by` and `taken_from` >= `added_from`.
 - A weakened removal (shrink.py) has no deadline, since never happening equals happening last. Of several, the first
-  invoked is used. If an indeterminate removal may have taken the same element, OutOfReach is raised.
+  invoked is used. If an indeterminate removal may have taken the same element, NotApplicable is raised.
 - An element without a known removal is `lost`: it stays, or an indeterminate removal took it.
 
 A drain is a loop of dequeues that ends by finding the queue empty. Each step gets the drain's whole interval, and their
@@ -22,17 +22,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from raftstorm.checkers.canonical import from_canonical
-from raftstorm.checkers.linearizability import operation_text as words
+from raftstorm.checkers.linearizability import operation_text as fmt
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned, noticed
-from raftstorm.checkers.objects.outcome import Contradiction, OutOfReach
+from raftstorm.checkers.models.containers import ADDS, DRAIN, drop_unobserved, known_elements, observes_absence
+from raftstorm.checkers.objects.outcome import NotApplicable, Violation
 
 NEVER: Final = 1 << 80
 """A moment after all others."""
 
 
-class Life:
-    __slots__ = ("add", "added_by", "added_from", "because", "element", "rank", "take", "taken_by", "taken_from")
+class Lifetime:
+    __slots__ = ("add", "added_by", "added_from", "causes", "element", "rank", "take", "taken_by", "taken_from")
 
     def __init__(self, add: Action) -> None:
         self.element = add.call.input
@@ -44,7 +44,7 @@ class Life:
         self.taken_by = NEVER
         self.rank = 0
         """The element's position in the drain that removed it."""
-        self.because: Sequence[Action] = ()
+        self.causes: Sequence[Action] = ()
         """The other actions that tightened this element's bounds."""
 
     @property
@@ -55,7 +55,7 @@ class Life:
         self.take, self.taken_from, self.taken_by = take, max(begin, self.added_from), end
         self.added_by = min(self.added_by, end)
 
-    def stays(self) -> None:
+    def mark_never_removed(self) -> None:
         """Marks the element as never removed."""
         self.take, self.taken_from = None, NEVER
 
@@ -63,7 +63,7 @@ class Life:
         return [self.add] if self.take is None else [self.add, self.take]
 
 
-class Empty:
+class EmptyObservation:
     """An observation of an empty container, at a `moment` to be chosen in [begin, end)."""
 
     __slots__ = ("action", "begin", "end", "moment")
@@ -78,99 +78,102 @@ class Empty:
         return self.moment + 1
 
 
-class Lives:
-    """The lifetimes of all elements. `wrong` is an immediate contradiction, if any. Raises OutOfReach for repeats."""
+class Lifetimes:
+    """The lifetimes of all elements. `violation` is set if one is evident. Raises NotApplicable for repeats."""
 
     def __init__(self, actions: Sequence[Action], *, ordered_drains: bool = False) -> None:
-        actions = noticed(actions)
+        actions = drop_unobserved(actions)
         self._ordered_drains = ordered_drains
-        self.by_element: dict[object, Life] = {}
-        self.empties: list[Empty] = []
+        self.by_element: dict[object, Lifetime] = {}
+        self.empties: list[EmptyObservation] = []
         self.unknown_takes = [a for a in actions if a.call.output is UNKNOWN]
-        self.wrong: Contradiction | None = None
+        self.violation: Violation | None = None
         self._add(actions)
         self._take(actions)
         for at, take in enumerate(self.unknown_takes):
             if take.call.f == DRAIN:
-                self.unknown_takes[at:] = [take] * sum(life.lost for life in self)
+                self.unknown_takes[at:] = [take] * sum(lifetime.lost for lifetime in self)
                 break
 
-    def __iter__(self) -> Iterator[Life]:
+    def __iter__(self) -> Iterator[Lifetime]:
         return iter(self.by_element.values())
 
     def _add(self, actions: Sequence[Action]) -> None:
         adds = [action for action in actions if action.call.f in ADDS]
         if len({add.call.input for add in adds}) < len(adds):
             self._reject_repeats(adds, actions)
-        self.by_element = {add.call.input: Life(add) for add in adds}
+        self.by_element = {add.call.input: Lifetime(add) for add in adds}
 
     def _reject_repeats(self, adds: Sequence[Action], actions: Sequence[Action]) -> None:
-        """Decides linearizability, or raises OutOfReach if this algorithm does not apply.for repeated elements, unless
-        there is a violation regardless of the pairing."""
+        """Raises NotApplicable for repeated elements, unless there is a violation regardless of the pairing."""
         first: dict[object, Action] = {}
         twice = {add.call.input for add in adds if first.setdefault(add.call.input, add) is not add}
-        self.wrong = _find_unadded(first, actions)
-        if self.wrong is None:
-            shown = words.value(from_canonical(min(twice, key=repr)))
-            raise OutOfReach(f"{shown} may have been added more than once")
+        self.violation = _find_unadded(first, actions)
+        if self.violation is None:
+            shown = fmt.value(from_canonical(min(twice, key=repr)))
+            raise NotApplicable(f"{shown} may have been added more than once")
 
     def _take(self, actions: Sequence[Action]) -> None:
-        self.wrong = self.wrong or _find_unadded(
-            {element: life.add for element, life in self.by_element.items()}, actions
+        self.violation = self.violation or _find_unadded(
+            {element: lifetime.add for element, lifetime in self.by_element.items()}, actions
         )
         for action in actions:
-            if self.wrong is not None:
+            if self.violation is not None:
                 return
             if action.call.f in ADDS:
                 continue
-            for element in mentioned(action.call):
+            for element in known_elements(action.call):
                 self._taken(element, action, action.invoked, action.returned if action.certain else NEVER)
-            if action.certain and asks_for_absence(action.call):
-                drained = [self.by_element[element] for element in mentioned(action.call)]
+            if action.certain and observes_absence(action.call):
+                drained = [self.by_element[element] for element in known_elements(action.call)]
                 if self._ordered_drains:
-                    self.wrong = self.wrong or _order_drained(action, drained)
-                begin = max([action.invoked, *(life.added_from for life in drained)])
-                self.empties.append(Empty(action, begin, action.returned))
+                    self.violation = self.violation or _order_drained(action, drained)
+                begin = max([action.invoked, *(lifetime.added_from for lifetime in drained)])
+                self.empties.append(EmptyObservation(action, begin, action.returned))
 
     def _taken(self, element: object, action: Action, begin: int, end: int) -> None:
-        life = self.by_element.get(element)
-        if life is None:
+        lifetime = self.by_element.get(element)
+        if lifetime is None:
             return
         if not action.certain and any(element not in (take.call.input or ()) for take in self.unknown_takes):  # type: ignore[operator]
-            raise OutOfReach("two indeterminate removals may have taken the same element")
-        if life.take is not None and life.take.certain and action.certain:
-            self.wrong = Contradiction([life.take, action])
-        elif life.take is None or action.certain:
-            life.taken(action, begin, end)
+            raise NotApplicable("two indeterminate removals may have taken the same element")
+        if lifetime.take is not None and lifetime.take.certain and action.certain:
+            self.violation = Violation([lifetime.take, action])
+        elif lifetime.take is None or action.certain:
+            lifetime.taken(action, begin, end)
 
 
-def _find_unadded(first: Mapping[object, Action], actions: Sequence[Action]) -> Contradiction | None:
+def _find_unadded(first: Mapping[object, Action], actions: Sequence[Action]) -> Violation | None:
     """Finds the removal of an element that had not been added."""
     for action in actions:
         if action.certain and action.call.f not in ADDS:
-            for element in mentioned(action.call):
+            for element in known_elements(action.call):
                 add = first.get(element)
                 if add is None or add.invoked > action.returned:
-                    return Contradiction([action])
+                    return Violation([action])
     return None
 
 
-def _order_drained(drain: Action, drained: Sequence[Life]) -> Contradiction | None:
+def _order_drained(drain: Action, drained: Sequence[Lifetime]) -> Violation | None:
     """Tightens the bounds of a drain's elements, which were added and removed in the order listed."""
     if not drained:
         return None
     latest, earliest = drained[0], drained[-1]
-    for rank, life in enumerate(drained):
-        life.rank = rank
-        if life.added_from >= latest.added_from:
-            latest = life
-        elif life.added_by <= latest.added_from:
-            return Contradiction([life.add, latest.add, drain])
+    for rank, lifetime in enumerate(drained):
+        lifetime.rank = rank
+        if lifetime.added_from >= latest.added_from:
+            latest = lifetime
+        elif lifetime.added_by <= latest.added_from:
+            return Violation([lifetime.add, latest.add, drain])
         else:
-            life.added_from, life.taken_from, life.because = latest.added_from, latest.taken_from, (latest.add,)
-    for life in reversed(drained):
-        if life.added_by <= earliest.added_by:
-            earliest = life
+            lifetime.added_from, lifetime.taken_from, lifetime.causes = (
+                latest.added_from,
+                latest.taken_from,
+                (latest.add,),
+            )
+    for lifetime in reversed(drained):
+        if lifetime.added_by <= earliest.added_by:
+            earliest = lifetime
         else:
-            life.added_by, life.because = earliest.added_by, (*life.because, earliest.add)
+            lifetime.added_by, lifetime.causes = earliest.added_by, (*lifetime.causes, earliest.add)
     return None

@@ -31,7 +31,7 @@ else, in some order.
 5. Indeterminate pops may have popped elements with no known pop. (a) If it works without them, it works.
    (b) If it does not even without these elements, it does not: a linearization of the whole gives one without
    them. (c) In between, indeterminate pops are given to the elements that had to go because one below them was popped,
-   then to those that are in the way still; if that works, that is the witness. Otherwise OutOfReach.
+   then to those that are in the way still; if that works, that is the witness. Otherwise NotApplicable.
 """
 
 from __future__ import annotations
@@ -42,113 +42,124 @@ from itertools import accumulate, islice
 from typing import Final
 
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.empty_intervals import choose, cover, events_of, uncovered
-from raftstorm.checkers.objects.lifetimes import NEVER, Life, Lives
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach
-from raftstorm.checkers.objects.segment_tree import NONE, Counts
+from raftstorm.checkers.objects.empty_intervals import bound_moments, cover, schedule_empties, uncovered
+from raftstorm.checkers.objects.lifetimes import NEVER, Lifetime, Lifetimes
+from raftstorm.checkers.objects.outcome import Linearizable, NotApplicable, Outcome, Violation
+from raftstorm.checkers.objects.segment_tree import NONE, SegmentTree
 
 AT_THE_END: Final = NEVER - 1
 """The notional removal time of elements that are never popped."""
-MOST_ROUNDS: Final = 16
+MAX_ROUNDS: Final = 16
 """The maximum number of rounds of assigning indeterminate pops to blocking elements."""
 NAME: Final = "elements that can be at the bottom, log-linear (after Lee and Mathur)"
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
-    lives = Lives(actions)
-    if lives.wrong is not None:
-        return lives.wrong
-    outcome = _without_unknown_pops(lives)
-    if isinstance(outcome, Linearizable) or not lives.unknown_takes or not any(life.lost for life in lives):
+    """Decides linearizability, or raises NotApplicable if this algorithm does not apply."""
+    lifetimes = Lifetimes(actions)
+    if lifetimes.violation is not None:
+        return lifetimes.violation
+    outcome = _without_unknown_pops(lifetimes)
+    if (
+        isinstance(outcome, Linearizable)
+        or not lifetimes.unknown_takes
+        or not any(lifetime.lost for lifetime in lifetimes)
+    ):
         return outcome
     return _with_unknown_pops(actions)
 
 
 def _with_unknown_pops(actions: Sequence[Action]) -> Outcome:
     """Handles indeterminate pops, following steps 5b and 5c."""
-    rest = Lives(actions)
-    for element in [life.element for life in rest if life.lost]:
+    rest = Lifetimes(actions)
+    for element in [lifetime.element for lifetime in rest if lifetime.lost]:
         del rest.by_element[element]
     outcome = _without_unknown_pops(rest)
-    if isinstance(outcome, Contradiction):
+    if isinstance(outcome, Violation):
         return outcome
-    due = dict(_deadlines(Lives(actions)))
-    for _ in range(MOST_ROUNDS):
-        lives = Lives(actions)
-        _give_unknown_pops(lives, due)
-        outcome = _without_unknown_pops(lives)
+    due = dict(_deadlines(Lifetimes(actions)))
+    for _ in range(MAX_ROUNDS):
+        lifetimes = Lifetimes(actions)
+        _give_unknown_pops(lifetimes, due)
+        outcome = _without_unknown_pops(lifetimes)
         if isinstance(outcome, Linearizable):
             return outcome
         stuck = {action.call.input for action in outcome.actions}
-        inside = [life for life in lives if life.lost and life.element in stuck]
+        inside = [lifetime for lifetime in lifetimes if lifetime.lost and lifetime.element in stuck]
         if not inside:
             break
         end = max(action.invoked for action in outcome.actions)
-        due |= {life.element: end for life in inside}
-    raise OutOfReach("indeterminate pops may have removed blocking elements")
+        due |= {lifetime.element: end for lifetime in inside}
+    raise NotApplicable("indeterminate pops may have removed blocking elements")
 
 
-def _give_unknown_pops(lives: Lives, due: Mapping[object, int]) -> None:
+def _give_unknown_pops(lifetimes: Lifetimes, due: Mapping[object, int]) -> None:
     """Assigns indeterminate pops to elements in order of deadline."""
-    going = sorted((lives.by_element[element] for element in due), key=lambda life: (due[life.element], life.added_by))
-    for life, take in zip(going, lives.unknown_takes, strict=False):
-        life.taken(take, take.invoked, NEVER)
+    going = sorted(
+        (lifetimes.by_element[element] for element in due),
+        key=lambda lifetime: (due[lifetime.element], lifetime.added_by),
+    )
+    for lifetime, take in zip(going, lifetimes.unknown_takes, strict=False):
+        lifetime.taken(take, take.invoked, NEVER)
 
 
-def _deadlines(lives: Lives) -> Iterator[tuple[object, int]]:
+def _deadlines(lifetimes: Lifetimes) -> Iterator[tuple[object, int]]:
     """Yields each lost element that lay above a popped one, with the deadline for its removal."""
-    closed = sorted((life for life in lives if life.taken_by < NEVER), key=lambda life: life.added_by)
-    lost = sorted((life for life in lives if life.lost), key=lambda life: life.added_from)
+    closed = sorted(
+        (lifetime for lifetime in lifetimes if lifetime.taken_by < NEVER), key=lambda lifetime: lifetime.added_by
+    )
+    lost = sorted((lifetime for lifetime in lifetimes if lifetime.lost), key=lambda lifetime: lifetime.added_from)
     below: list[tuple[int, int]] = []
     at = 0
-    for life in lost:
-        while at < len(closed) and closed[at].added_by <= life.added_from:
+    for lifetime in lost:
+        while at < len(closed) and closed[at].added_by <= lifetime.added_from:
             insort(below, (closed[at].taken_by, closed[at].taken_from))
             at += 1
-        later = islice(below, bisect_left(below, (life.added_by,)), None)
-        if (end := next((by for by, begun in later if begun >= life.added_by), None)) is not None:
-            yield life.element, end
+        later = islice(below, bisect_left(below, (lifetime.added_by,)), None)
+        if (end := next((by for by, begun in later if begun >= lifetime.added_by), None)) is not None:
+            yield lifetime.element, end
 
 
-def _without_unknown_pops(lives: Lives) -> Outcome:
-    for life in lives:
-        if life.lost:
-            life.taken_from = AT_THE_END
-    if not choose(lives, list(uncovered(lives, events_of(lives)))):
-        empty = next(empty for empty in lives.empties if empty.moment >= empty.end)
-        inside = cover(lives, empty)
+def _without_unknown_pops(lifetimes: Lifetimes) -> Outcome:
+    for lifetime in lifetimes:
+        if lifetime.lost:
+            lifetime.taken_from = AT_THE_END
+    if not schedule_empties(lifetimes, list(uncovered(lifetimes, bound_moments(lifetimes)))):
+        empty = next(empty for empty in lifetimes.empties if empty.moment >= empty.end)
+        inside = cover(lifetimes, empty)
         assert inside is not None
-        return Contradiction([empty.action, *(action for life in inside for action in life.actions())])
-    stack = _Stack([life for life in lives if life.added_by < life.taken_from])
+        return Violation([empty.action, *(action for lifetime in inside for action in lifetime.actions())])
+    stack = _Stack([lifetime for lifetime in lifetimes if lifetime.added_by < lifetime.taken_from])
     if not stack.peel():
-        return Contradiction([action for life in stack.stuck for action in life.actions()])
-    return Linearizable(_witness(lives, stack.nested))
+        return Violation([action for lifetime in stack.stuck for action in lifetime.actions()])
+    return Linearizable(_witness(lifetimes, stack.nested))
 
 
 class _Stack:
     """Steps 2 to 4. Elements are numbered by `added_by`; moments are those of their events."""
 
-    def __init__(self, lives: Sequence[Life]) -> None:
-        self._lives = sorted(lives, key=lambda life: life.added_by)
-        self._added = [life.added_by for life in self._lives]
-        self._moments = sorted({moment for life in lives for moment in (life.added_by, life.taken_from)})
+    def __init__(self, lifetimes: Sequence[Lifetime]) -> None:
+        self._lifetimes = sorted(lifetimes, key=lambda lifetime: lifetime.added_by)
+        self._added = [lifetime.added_by for lifetime in self._lifetimes]
+        self._moments = sorted(
+            {moment for lifetime in lifetimes for moment in (lifetime.added_by, lifetime.taken_from)}
+        )
         self._position = {moment: position for position, moment in enumerate(self._moments)}
-        self._covered = Counts(self._count())
-        self._early = Counts([life.added_from for life in self._lives])
+        self._covered = SegmentTree(self._count())
+        self._early = SegmentTree([lifetime.added_from for lifetime in self._lifetimes])
         """The `added_from` of each element not yet known to be pushed early enough, and NONE for the others."""
-        self._late = Counts([NONE] * len(lives))
+        self._late = SegmentTree([NONE] * len(lifetimes))
         """The negated `taken_by` of each remaining element that was pushed early enough, and NONE for the others."""
-        self._left = set(range(len(lives)))
-        self.nested: list[tuple[int, int, Life]] = []
+        self._left = set(range(len(lifetimes)))
+        self.nested: list[tuple[int, int, Lifetime]] = []
         """(s, t, the element at the bottom meanwhile), outer ones first."""
-        self.stuck: Sequence[Life] = ()
+        self.stuck: Sequence[Lifetime] = ()
 
     def _count(self) -> list[int]:
         steps = [0] * len(self._moments)
-        for life in self._lives:
-            steps[self._position[life.added_by]] += 1
-            steps[self._position[life.taken_from]] -= 1
+        for lifetime in self._lifetimes:
+            steps[self._position[lifetime.added_by]] += 1
+            steps[self._position[lifetime.taken_from]] -= 1
         return list(accumulate(steps))
 
     def peel(self) -> bool:
@@ -158,11 +169,11 @@ class _Stack:
             begin, end = todo.pop()
             bottom = self._bottom(begin, end)
             if bottom is None:
-                self.stuck = [self._lives[at] for at in range(*self._members(begin, end)) if at in self._left]
+                self.stuck = [self._lifetimes[at] for at in range(*self._members(begin, end)) if at in self._left]
                 return False
-            life = self._lives[bottom]
-            self.nested.append((self._moments[begin], self._moments[end], life))
-            self._covered.add(self._position[life.added_by], self._position[life.taken_from], -1)
+            lifetime = self._lifetimes[bottom]
+            self.nested.append((self._moments[begin], self._moments[end], lifetime))
+            self._covered.add(self._position[lifetime.added_by], self._position[lifetime.taken_from], -1)
             todo += self._split(begin, end)
         return True
 
@@ -182,9 +193,9 @@ class _Stack:
     def _bottom(self, begin: int, end: int) -> int | None:
         low, high = self._members(begin, end)
         for at in list(self._early.below(low, high, self._moments[begin])):
-            life = self._lives[at]
+            lifetime = self._lifetimes[at]
             self._early.add(at, at + 1, NONE)
-            self._late.add(at, at + 1, -NONE - life.taken_by)
+            self._late.add(at, at + 1, -NONE - lifetime.taken_by)
         found = next(self._late.below(low, high, -self._moments[end]), None)
         if found is not None:
             self._late.add(found, found + 1, NONE)
@@ -192,17 +203,17 @@ class _Stack:
         return found
 
 
-def _witness(lives: Lives, nested: Iterable[tuple[int, int, Life]]) -> list[Action]:
+def _witness(lifetimes: Lifetimes, nested: Iterable[tuple[int, int, Lifetime]]) -> list[Action]:
     """Orders the actions. Ties go to pops (inner first), empty pops, pushes (outer first), then loose elements."""
     found: list[tuple[tuple[int, ...], Action | None]] = []
-    for at, (begin, end, life) in enumerate(nested):
-        found.append(((begin - 1, 2, at), life.add))
-        found.append(((end, 0, -at), life.take))
-    for at, life in enumerate(lives):
-        if life.taken_from < life.added_by:
-            moment = max(life.added_from, life.taken_from)
-            found += [((moment, 3, at, 0), life.add), ((moment, 3, at, 1), life.take)]
-    found += [((empty.moment, 1), empty.action) for empty in lives.empties]
+    for at, (begin, end, lifetime) in enumerate(nested):
+        found.append(((begin - 1, 2, at), lifetime.add))
+        found.append(((end, 0, -at), lifetime.take))
+    for at, lifetime in enumerate(lifetimes):
+        if lifetime.taken_from < lifetime.added_by:
+            moment = max(lifetime.added_from, lifetime.taken_from)
+            found += [((moment, 3, at, 0), lifetime.add), ((moment, 3, at, 1), lifetime.take)]
+    found += [((empty.moment, 1), empty.action) for empty in lifetimes.empties]
     found.sort(key=lambda each: each[0])
     return list(_before_the_end(action for _, action in found))
 

@@ -1,6 +1,6 @@
 """Generates the moves of the stack search.
 
-A `Place` is a set of linearized operations, regardless of the stack's contents. `first` and `last` are the earliest
+A `Progress` is a set of linearized operations, regardless of the stack's contents. `first` and `last` are the earliest
 invocation and the latest return of an element's pops; an element that may stay has no `last`. Four rules prune moves:
 
 1. Open pushes of one element are taken in order of return, and so are pops.
@@ -18,15 +18,15 @@ from typing import Final
 from raftstorm.checkers.models import UNKNOWN, Action
 from raftstorm.checkers.models.containers import ADDS, found_empty
 from raftstorm.checkers.objects.lifetimes import NEVER
-from raftstorm.checkers.objects.outcome import OutOfReach
+from raftstorm.checkers.objects.outcome import NotApplicable
 
 ANY: Final = -1
 """The element of an indeterminate pop."""
-NOTHING: Final = -2
+EMPTY: Final = -2
 """The element of a pop that found the stack empty."""
 
 
-class Place:
+class Progress:
     __slots__ = ("after", "certain", "end", "left", "moves", "next", "open", "pops", "pushes", "spent", "unseen")
 
     def __init__(self, next_: int, open_: tuple[int, ...], end: int, left: int, spent: int) -> None:
@@ -47,12 +47,12 @@ class Place:
         """The open pop of each element that returns first."""
         self.unseen = -1
         """The first open indeterminate pop."""
-        self.after: dict[int, Place] = {}
+        self.after: dict[int, Progress] = {}
         self.moves: dict[int, Sequence[int]] = {}
         """The cached moves for each top element."""
 
 
-class Places:
+class MoveGenerator:
     def __init__(self, actions: Sequence[Action]) -> None:
         self.actions = sorted(actions, key=lambda action: action.invoked)
         self.begin = [action.invoked for action in self.actions]
@@ -62,15 +62,15 @@ class Places:
         self.element = [self._taken(action, numbers) for action in self.actions]
         unknown = {action.call.input for action in self.actions if action.call.output is UNKNOWN} or {None}
         if len(unknown) > 1:
-            raise OutOfReach("indeterminate pops exclude different elements")
+            raise NotApplicable("indeterminate pops exclude different elements")
         self._by_element: dict[tuple[bool, int], list[int]] = {}
         for at, element in enumerate(self.element):
             self._by_element.setdefault((self.pushes[at], element), []).append(at)
-        others = {numbers.get(element, NOTHING) for element in (unknown.pop() or ())}  # type: ignore[attr-defined]
+        others = {numbers.get(element, EMPTY) for element in (unknown.pop() or ())}  # type: ignore[attr-defined]
         self.kept = others.union(element for element in range(len(numbers)) if self._all_seen(element))
         """The elements that no indeterminate pop can have removed."""
         self.first, self.last = self._times(len(numbers))
-        self._known: dict[tuple[int, tuple[int, ...]], Place] = {}
+        self._known: dict[tuple[int, tuple[int, ...]], Progress] = {}
         self._certain_ids: dict[tuple[int, tuple[int, ...]], int] = {}
 
     @staticmethod
@@ -78,7 +78,7 @@ class Places:
         if action.call.output is UNKNOWN:
             return ANY
         if found_empty(action.call):
-            return NOTHING
+            return EMPTY
         element = action.call.input if action.call.f in ADDS else action.call.output
         return numbers.setdefault(element, len(numbers))
 
@@ -88,7 +88,7 @@ class Places:
         return len(certain) >= len(self._by_element.get((True, element), ()))
 
     def _times(self, elements: int) -> tuple[list[int], list[int]]:
-        """`first` and `last` of each element."""
+        """Returns the earliest invocation and the latest return of each element's pops."""
         unseen = [self.begin[at] for at in self._by_element.get((False, ANY), ())[:1]]
         first, last = [], []
         for element in range(elements):
@@ -98,23 +98,23 @@ class Places:
             last.append(max((self.end[at] for at in pops), default=NEVER) if self._all_seen(element) else NEVER)
         return first, last
 
-    def start(self) -> Place:
+    def start(self) -> Progress:
         certain_pops = [at for at, push in enumerate(self.pushes) if not push and self.end[at] < NEVER]
-        return self._place(0, (), len(certain_pops), 0)
+        return self._progress(0, (), len(certain_pops), 0)
 
-    def after(self, current: Place, at: int) -> Place:
+    def after(self, current: Progress, at: int) -> Progress:
         """Returns the progress after linearizing the open operation `at`."""
         successor = current.after.get(at)
         if successor is None:
             certain = self.end[at] < NEVER
             left = current.left - (certain and not self.pushes[at])
             spent = current.spent if certain else current.spent | 1 << at
-            successor = current.after[at] = self._place(
+            successor = current.after[at] = self._progress(
                 current.next, tuple(one for one in current.open if one != at), left, spent
             )
         return successor
 
-    def _place(self, next_: int, open_: tuple[int, ...], left: int, spent: int) -> Place:
+    def _progress(self, next_: int, open_: tuple[int, ...], left: int, spent: int) -> Progress:
         begin, ends = self.begin, self.end
         end = min([ends[at] for at in open_], default=NEVER)
         start = next_
@@ -126,11 +126,11 @@ class Places:
             open_ += tuple(range(start, next_))
         found = self._known.get((next_, open_))
         if found is None:
-            found = self._known[next_, open_] = Place(next_, open_, end, left, spent)
+            found = self._known[next_, open_] = Progress(next_, open_, end, left, spent)
             self._index_open_operations(found)
         return found
 
-    def _index_open_operations(self, current: Place) -> None:
+    def _index_open_operations(self, current: Progress) -> None:
         element, ends = self.element, self.end
         uncertain = False
         for at in current.open:
@@ -145,16 +145,16 @@ class Places:
         certain = tuple(at for at in current.open if ends[at] < NEVER) if uncertain else current.open
         current.certain = self._certain_ids.setdefault((current.next, certain), len(self._certain_ids))
 
-    def moves(self, current: Place, top: int) -> Sequence[int]:
+    def moves(self, current: Progress, top: int) -> Sequence[int]:
         """Returns one forced move, or all candidates with the most promising last. Indeterminate pops are excluded."""
         found = current.moves.get(top)
         if found is None:
             found = current.moves[top] = self._moves(current, top)
         return found
 
-    def _moves(self, current: Place, top: int) -> Sequence[int]:
+    def _moves(self, current: Progress, top: int) -> Sequence[int]:
         pop = current.pops.get(top, -1)
-        if pop >= 0 and (top == NOTHING or self.is_for_it(current, pop)):
+        if pop >= 0 and (top == EMPTY or self.pops_current_top(current, pop)):
             return (pop,)
         urgent = next(at for at in current.open if self.end[at] == current.end)
         if self.pushes[urgent]:
@@ -164,7 +164,7 @@ class Places:
             found = [] if push is None else [push]
         return found if pop < 0 else [*found, pop]
 
-    def is_for_it(self, current: Place, pop: int) -> bool:
+    def pops_current_top(self, current: Progress, pop: int) -> bool:
         """Returns True if this pop takes the element that is on top now, or an equal one."""
         element, end = self.element[pop], self.end[pop]
         pushes, pops = self._by_element.get((True, element), ()), self._by_element[False, element]
@@ -175,7 +175,7 @@ class Places:
             return False
         return all(self.end[at] >= end for at in pops[bisect_left(pops, current.next) :])
 
-    def _next_pushes(self, current: Place, urgent: int) -> list[int]:
+    def _next_pushes(self, current: Progress, urgent: int) -> list[int]:
         first, last, end, pushes = self.first, self.last, self.end, current.pushes
         found = []
         for element, at in pushes.items():

@@ -20,25 +20,25 @@ from typing import Final, NamedTuple, TypeAlias
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.objects.lifetimes import NEVER
-from raftstorm.checkers.objects.lifo_moves import NOTHING, Place, Places
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.objects.lifo_moves import EMPTY, MoveGenerator, Progress
+from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 
 NAME: Final = "depth-first search with stack summaries"
-STEPS_BETWEEN_LOOKS: Final = 512
+CHECK_INTERVAL: Final = 512
 """The number of steps between checks of the time limit."""
-FOR_GOOD: Final = -3
+PERMANENT: Final = -3
 """The element on top of a stack from which nothing more can be popped."""
 
 Path: TypeAlias = "tuple[Path, int, Path, int] | None"
 """A linked list within a layer: the previous path, an operation and, for a push, the path above it and its pop."""
 Seen: TypeAlias = dict[int, list[int]]
-"""The sets of indeterminate operations used, keyed by `Place.certain` (complemented if a pop must follow)."""
+"""The sets of indeterminate operations used, keyed by `Progress.certain` (complemented if a pop must follow)."""
 
 
 class Layer:
     """All stacks whose top element was pushed after the same set of operations."""
 
-    __slots__ = ("below", "element", "seen", "until", "ways_out")
+    __slots__ = ("below", "element", "exits", "seen", "until")
 
     def __init__(self, element: int, until: int, seen: Seen) -> None:
         self.element = element
@@ -46,92 +46,92 @@ class Layer:
         """The latest time by which something in the stack must have been popped."""
         self.below: list[tuple[Layer, Path, int]] = []
         """The entries into this layer: the layer below, the path within it, and the push."""
-        self.ways_out: list[tuple[Place, Path, int, bool]] = []
+        self.exits: list[tuple[Progress, Path, int, bool]] = []
         """The exits: the resulting progress, the path, the pop, and whether another pop must follow."""
         self.seen = seen
 
 
-class Situation(NamedTuple):
+class SearchState(NamedTuple):
     layer: Layer
-    place: Place
+    progress: Progress
     path: Path
-    hurried: bool
+    must_pop: bool
     """The next operation has to be a pop, or find the stack empty."""
 
 
-class Depth:
+class StackSearch:
     def __init__(self, actions: Sequence[Action], budget: Budget) -> None:
-        self._places = Places(actions)
+        self._generator = MoveGenerator(actions)
         self._budget = budget
-        self._layers: dict[tuple[Place, int, int], Layer] = {}
+        self._layers: dict[tuple[Progress, int, int], Layer] = {}
         self._permanent: Seen = {}
-        self._todo: list[Situation] = []
+        self._todo: list[SearchState] = []
 
     def decide(self) -> Outcome:
-        todo, places = self._todo, self._places
-        todo.append(Situation(Layer(NOTHING, NEVER, {}), places.start(), None, False))
+        todo, generator = self._todo, self._generator
+        todo.append(SearchState(Layer(EMPTY, NEVER, {}), generator.start(), None, False))
         steps, latest = 0, -NEVER
         while todo:
             state = todo.pop()
             if not _is_new(state):
                 continue
-            if steps % STEPS_BETWEEN_LOOKS == 0:
+            if steps % CHECK_INTERVAL == 0:
                 self._budget.spend()
             steps += 1
-            if not state.place.left:
+            if not state.progress.left:
                 return Linearizable(self._witness(state))
             before = len(todo)
             self._expand(state)
             if len(todo) == before:
-                latest = max(latest, state.place.end)
-        return Contradiction([action for action in places.actions if action.certain and action.returned <= latest])
+                latest = max(latest, state.progress.end)
+        return Violation([action for action in generator.actions if action.certain and action.returned <= latest])
 
-    def _expand(self, state: Situation) -> None:
+    def _expand(self, state: SearchState) -> None:
         """Pushes the successor states, with the most promising last."""
-        places, place, top = self._places, state.place, state.layer.element
-        moves = places.moves(place, top)
-        pop = place.pops.get(top, -1)
-        if place.unseen >= 0 and top >= 0 and top not in places.kept and moves != (pop,):
-            self._pop(state, place.unseen, hurried=True)
-        if state.hurried:
+        generator, progress, top = self._generator, state.progress, state.layer.element
+        moves = generator.moves(progress, top)
+        pop = progress.pops.get(top, -1)
+        if progress.unseen >= 0 and top >= 0 and top not in generator.kept and moves != (pop,):
+            self._pop(state, progress.unseen, must_pop=True)
+        if state.must_pop:
             moves = () if pop < 0 else (pop,)
         for at in moves:
-            if places.pushes[at]:
+            if generator.pushes[at]:
                 self._push(state, at)
-            elif top == NOTHING:
+            elif top == EMPTY:
                 path = (state.path, at, None, -1)
-                self._todo.append(Situation(state.layer, places.after(place, at), path, False))
+                self._todo.append(SearchState(state.layer, generator.after(progress, at), path, False))
             else:
-                self._pop(state, at, hurried=False)
+                self._pop(state, at, must_pop=False)
 
-    def _push(self, state: Situation, at: int) -> None:
-        places, below = self._places, state.layer
-        element = places.element[at]
-        if places.first[element] > below.until:
+    def _push(self, state: SearchState, at: int) -> None:
+        generator, below = self._generator, state.layer
+        element = generator.element[at]
+        if generator.first[element] > below.until:
             return
-        successor = places.after(state.place, at)
-        if places.first[element] == NEVER:
-            layer = Layer(FOR_GOOD, NEVER, self._permanent)
+        successor = generator.after(state.progress, at)
+        if generator.first[element] == NEVER:
+            layer = Layer(PERMANENT, NEVER, self._permanent)
         else:
-            until = min(below.until, places.last[element])
+            until = min(below.until, generator.last[element])
             known = self._layers.get((successor, element, until))
             if known is not None:
                 known.below.append((below, state.path, at))
-                for place, path, pop, hurried in known.ways_out:
-                    self._todo.append(Situation(below, place, (state.path, at, path, pop), hurried))
+                for progress, path, pop, must_pop in known.exits:
+                    self._todo.append(SearchState(below, progress, (state.path, at, path, pop), must_pop))
                 return
             layer = self._layers[successor, element, until] = Layer(element, until, {})
         layer.below.append((below, state.path, at))
-        self._todo.append(Situation(layer, successor, None, False))
+        self._todo.append(SearchState(layer, successor, None, False))
 
-    def _pop(self, state: Situation, at: int, *, hurried: bool) -> None:
-        successor = self._places.after(state.place, at)
-        state.layer.ways_out.append((successor, state.path, at, hurried))
+    def _pop(self, state: SearchState, at: int, *, must_pop: bool) -> None:
+        successor = self._generator.after(state.progress, at)
+        state.layer.exits.append((successor, state.path, at, must_pop))
         for below, path, push in state.layer.below:
-            self._todo.append(Situation(below, successor, (path, push, state.path, at), hurried))
+            self._todo.append(SearchState(below, successor, (path, push, state.path, at), must_pop))
 
-    def _witness(self, state: Situation) -> list[Action]:
-        actions = self._places.actions
+    def _witness(self, state: SearchState) -> list[Action]:
+        actions = self._generator.actions
         order = [*_backwards(state.layer, state.path)]
         order.reverse()
         done = set(order)
@@ -139,14 +139,14 @@ class Depth:
         return [actions[at] for at in (*order, *rest)]
 
 
-def _is_new(state: Situation) -> bool:
+def _is_new(state: SearchState) -> bool:
     """Records the state and returns True, unless a dominating state was already visited."""
-    seen, certain, spent = state.layer.seen, state.place.certain, state.place.spent
-    for known in (certain, ~certain) if state.hurried else (certain,):
+    seen, certain, spent = state.layer.seen, state.progress.certain, state.progress.spent
+    for known in (certain, ~certain) if state.must_pop else (certain,):
         for cheaper in seen.get(known, ()):
             if not cheaper & ~spent:
                 return False
-    seen.setdefault(~certain if state.hurried else certain, []).append(spent)
+    seen.setdefault(~certain if state.must_pop else certain, []).append(spent)
     return True
 
 
@@ -174,6 +174,5 @@ def _within(path: Path) -> Iterator[int]:
 
 
 def decide(actions: Sequence[Action], budget: Budget) -> Outcome:
-    """Decides linearizability, or raises OutOfReach if this algorithm does not apply. and OutOfTime when the budget is
-    used up."""
-    return Depth(actions, budget).decide()
+    """Decides linearizability. Raises OutOfTime, and NotApplicable if this algorithm does not apply."""
+    return StackSearch(actions, budget).decide()

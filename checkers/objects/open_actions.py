@@ -7,9 +7,8 @@ from collections.abc import Iterator, Sequence
 from raftstorm.checkers.models import Action, Call, Model
 
 
-class Open:
-    """Actions that have been invoked and have not returned, each in a slot. Slots of certain actions are reused; others
-    stay open forever."""
+class OpenActions:
+    """The actions that are invoked and have not returned. Indeterminate ones stay open forever."""
 
     def __init__(self, model: Model) -> None:
         self.slot: dict[int, int] = {}

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.operation_text import at, ends, value
+from raftstorm.checkers.linearizability.operation_text import at, interval, value
 
-_DONE: Final = {
+_PAST_TENSE: Final = {
     "enqueue": "enqueued {}",
     "push": "pushed {}",
     "remove": "removed {}",
@@ -21,12 +21,12 @@ _DONE: Final = {
 _NOUNS: Final = {name: name for name in ("acquire", "release", "dequeue", "pop", "drain")} | {"txn": "transaction"}
 
 
-def did(op: Operation) -> str:
+def past_tense(op: Operation) -> str:
     """Returns text such as 'process 3 dequeued 7 at 0.005 s'."""
-    return f"process {op.process} {done(op)} {at((op.completion or op.invoke).time)}"
+    return f"process {op.process} {verb_phrase(op)} {at((op.completion or op.invoke).time)}"
 
 
-def done(op: Operation) -> str:
+def verb_phrase(op: Operation) -> str:
     """Returns text such as 'dequeued 7', 'found the queue empty', 'acquired the lock (token 5)'."""
     if op.f in ("dequeue", "pop"):
         object_ = "queue" if op.f == "dequeue" else "stack"
@@ -37,7 +37,7 @@ def done(op: Operation) -> str:
     if op.f == "txn":
         return ", ".join(map(_micro, op.value))
     token = f" (token {value(op.value)})" if op.f in ("acquire", "release") and op.value is not None else ""
-    return _DONE.get(op.f, f"did {op.f} {{}}").format(value(op.value)) + token
+    return _PAST_TENSE.get(op.f, f"did {op.f} {{}}").format(value(op.value)) + token
 
 
 def _micro(micro: Any) -> str:
@@ -45,26 +45,26 @@ def _micro(micro: Any) -> str:
     return f"{'read' if micro[0] in ('r', 'read') else 'wrote'} {micro[1]} = {value(micro[2])}"
 
 
-def deed(op: Operation) -> str:
+def noun_phrase(op: Operation) -> str:
     """Returns text such as 'process 3's enqueue of 7'."""
-    return f"process {op.process}'s {_NOUNS.get(op.f) or f'{op.f} of {value(asked(op))}'}"
+    return f"process {op.process}'s {_NOUNS.get(op.f) or f'{op.f} of {value(argument_of(op))}'}"
 
 
-def asked(op: Operation) -> Any:
+def argument_of(op: Operation) -> Any:
     return op.invoke.value
 
 
-def had_been(op: Operation) -> str:
+def acknowledged(op: Operation) -> str:
     """Returns text such as 'process 3's enqueue of 7 had been acknowledged at 0.002 s'."""
-    return f"{deed(op)} had been acknowledged {at((op.completion or op.invoke).time)}"
+    return f"{noun_phrase(op)} had been acknowledged {at((op.completion or op.invoke).time)}"
 
 
 def sent(op: Operation) -> str:
     """Returns text such as 'process 3's enqueue of 7 was sent at 0.001 s'."""
-    return f"{deed(op)} was sent {at(op.invoke.time)}"
+    return f"{noun_phrase(op)} was sent {at(op.invoke.time)}"
 
 
-def between(op: Operation) -> str:
+def with_interval(op: Operation) -> str:
     """Describes an operation with its interval, such as "process 3 dequeued 7 (0.004 s to 0.005 s)"."""
     known = op.outcome is EventType.OK and op.completion is not None
-    return f"{f'process {op.process} {done(op)}' if known else deed(op)} {ends(op)}"
+    return f"{f'process {op.process} {verb_phrase(op)}' if known else noun_phrase(op)} {interval(op)}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TypeAlias
 
 from raftstorm.checkers.models import Action
@@ -17,21 +17,20 @@ class Linearizable:
 
 
 @dataclass(frozen=True)
-class Contradiction:
-    """Actions that are not linearizable even if all others are weakened. `also` lists related operations."""
+class Violation:
+    """Actions that are not linearizable even if all others are weakened. Shrinking starts from these."""
 
     actions: Sequence[Action]
-    also: Sequence[Action] = field(default_factory=tuple)
 
 
-Outcome: TypeAlias = Linearizable | Contradiction
+Outcome: TypeAlias = Linearizable | Violation
 
 
-class OutOfReach(Exception):
+class NotApplicable(Exception):
     """Raised if an algorithm does not apply to the history. The message gives the reason."""
 
 
-def in_moments(order: Sequence[Action]) -> list[tuple[int, Action]]:
+def with_earliest_moments(order: Sequence[Action]) -> list[tuple[int, Action]]:
     """Pairs each action of a linearization with the earliest moment at which it can take effect."""
     moment = order[0].invoked if order else 0
     found: list[tuple[int, Action]] = []
@@ -41,15 +40,15 @@ def in_moments(order: Sequence[Action]) -> list[tuple[int, Action]]:
     return found
 
 
-def merged(orders: Sequence[Sequence[Action]]) -> list[Action]:
+def merge_orders(orders: Sequence[Sequence[Action]]) -> list[Action]:
     """Merges the linearizations of independent parts."""
     if len(orders) == 1:
         return list(orders[0])
-    timed = [each for order in orders for each in in_moments(order)]
+    timed = [each for order in orders for each in with_earliest_moments(order)]
     timed.sort(key=lambda each: each[0])  # stable: the order within a part stays
     return [action for _, action in timed]
 
 
-def once(actions: Iterable[Action]) -> list[Action]:
+def deduplicate(actions: Iterable[Action]) -> list[Action]:
     """Removes duplicate actions, keeping the first position of each."""
     return list({action.invoked: action for action in actions}.values())

@@ -19,48 +19,48 @@ import msgspec
 
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.models import Action, Model, State
-from raftstorm.checkers.models.containers import ADDS, Container, mentioned
+from raftstorm.checkers.models.containers import ADDS, Container, known_elements
 from raftstorm.checkers.models.model import Value
 from raftstorm.checkers.models.sets import Set
 
-FEW: Final = 6
+MAX_UNCUT: Final = 6
 """A container or set counterexample with at most this many operations is clearer without a cut."""
 
 
 def can_be_cut(model: Model, blamed: Sequence[Action]) -> bool:
-    few = isinstance(model, Container | Set) and len(blamed) <= FEW
-    return not few and beginnings(model, ()) is not None
+    few = isinstance(model, Container | Set) and len(blamed) <= MAX_UNCUT
+    return not few and start_states(model, ()) is not None
 
 
-def beginnings(model: Model, actions: Sequence[Action]) -> Sequence[State] | None:
+def start_states(model: Model, actions: Sequence[Action]) -> Sequence[State] | None:
     """Returns the possible states of the object at the cut: empty for a new object, None if there are too many."""
-    return () if isinstance(model, Container) else model.anything(actions) or None
+    return () if isinstance(model, Container) else model.possible_starts(actions) or None
 
 
-def weakened(model: Model, action: Action) -> Action | None:
+def weaken(model: Model, action: Action) -> Action | None:
     """Makes an action indeterminate, or returns None if it only observes."""
     if action.invoked < 0 or not action.certain:
         return action
     return None if model.observes(action.call) else _uncertain(action)
 
 
-def after(model: Model, everything: Sequence[Action], cut: int) -> list[Action]:
+def suffix_from(model: Model, all_actions: Sequence[Action], cut: int) -> list[Action]:
     """Returns the suffix that starts at event `cut`."""
     if isinstance(model, Container):
-        everything = _cancel_removed(everything, cut)
+        all_actions = _cancel_removed(all_actions, cut)
     else:
-        everything = [action for action in everything if action.returned > cut and action.invoked >= 0]
-    found = (action if action.invoked >= cut else weakened(model, action) for action in everything)
+        all_actions = [action for action in all_actions if action.returned > cut and action.invoked >= 0]
+    found = (action if action.invoked >= cut else weaken(model, action) for action in all_actions)
     return [action for action in found if action is not None]
 
 
-def _cancel_removed(everything: Sequence[Action], cut: int) -> list[Action]:
+def _cancel_removed(all_actions: Sequence[Action], cut: int) -> list[Action]:
     removed: Counter[Value] = Counter()
-    for action in everything:
+    for action in all_actions:
         if action.returned <= cut and action.call.f not in ADDS:
-            removed.update(mentioned(action.call))
+            removed.update(known_elements(action.call))
     found = []
-    for action in everything:
+    for action in all_actions:
         if action.call.f not in ADDS or action.invoked >= cut:
             if action.returned > cut:
                 found.append(action)

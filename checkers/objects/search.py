@@ -20,16 +20,16 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import Action, Call, Model, State
-from raftstorm.checkers.objects.open_actions import Open
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.objects.open_actions import OpenActions
+from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 
 WIDTHS: Final = (24, 96, 512, 1 << 62)
-STEPS_FOR_EACH: Final = 32
+STEPS_PER_EVENT: Final = 32
 """The number of nodes explored per event and unit of width."""
-STEPS_BETWEEN_LOOKS: Final = 512
+CHECK_INTERVAL: Final = 512
 """The number of steps between checks of the time limit."""
-MOST_COMPARED: Final = 64
-"""How many configurations of one bucket are compared with a new one: dominance only saves time."""
+MAX_COMPARED: Final = 64
+"""The maximum number of dominance tests per configuration. Skipping the rest is safe."""
 
 Path: TypeAlias = "tuple[Path, Action] | None"
 """A linked list of linearized actions, latest first."""
@@ -58,8 +58,8 @@ def search(model: Model, actions: Sequence[Action], budget: Budget, starts: Sequ
         blocked = run.process(actions)
         if blocked is None:
             return Linearizable(unfold(run.best_path()))
-        if not run.cut:
-            return Contradiction([a for a in actions if a.certain and a.returned <= blocked.returned])
+        if not run.truncated:
+            return Violation([a for a in actions if a.certain and a.returned <= blocked.returned])
     raise AssertionError("the last width is unlimited")
 
 
@@ -67,9 +67,9 @@ class _Run:
     """One pass through the events with one width."""
 
     def __init__(self, model: Model, width: int, budget: Budget, starts: Sequence[State]) -> None:
-        self.cut = False
+        self.truncated = False
         self._model = model
-        self._open = Open(model)
+        self._open = OpenActions(model)
         self._width = width
         self._budget = budget
         self._steps = 0
@@ -115,10 +115,10 @@ class _Run:
         """
         seen: dict[tuple[State, int, Call | None], list[int]] = {}
         queue = deque(todo)
-        end = self._steps + self._width * STEPS_FOR_EACH
+        end = self._steps + self._width * STEPS_PER_EVENT
         while queue:
             if self._steps >= end:
-                self.cut = True
+                self.truncated = True
                 return
             self._count()
             current, last = queue.popleft()
@@ -130,7 +130,7 @@ class _Run:
                         queue.append((successor, unseen))
 
     def _count(self) -> None:
-        if self._steps % STEPS_BETWEEN_LOOKS == 0:
+        if self._steps % CHECK_INTERVAL == 0:
             self._budget.spend()
         self._steps += 1
 
@@ -168,7 +168,7 @@ class _Run:
             found.sort(key=self._cost)
             found = self._undominated(found)
         if len(found) > self._width:
-            self.cut = True
+            self.truncated = True
             del found[self._width :]
         return found
 
@@ -180,7 +180,7 @@ class _Run:
         buckets: dict[object, list[Configuration]] = {}
         for each in found:
             bucket = buckets.setdefault((model.group(each.state), each.done & ~observers), [])
-            if not any(self._covers(other, each, observers) for other in bucket[:MOST_COMPARED]):
+            if not any(self._covers(other, each, observers) for other in bucket[:MAX_COMPARED]):
                 bucket.append(each)
         # Interleave the buckets, so that trimming keeps the frontier diverse.
         rounds = zip_longest(*buckets.values())

@@ -9,7 +9,7 @@ NONE: Final = 1 << 100
 """Larger than any valid number."""
 
 
-class Counts:
+class SegmentTree:
     """A segment tree in which a node's minimum excludes the pending additions of its ancestors."""
 
     def __init__(self, numbers: Sequence[int]) -> None:

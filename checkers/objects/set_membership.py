@@ -3,9 +3,9 @@
 1. One element, added and removed at most once. There are five cases: neither happens, one does, or both do in either
    order. Lookups that found the element (`present`) lie between the add and the remove, and the `missing` ones outside.
 
-If the add is last, it takes effect at the latest invocation among itself, the remove and the `missing` lookups. That
-must precede its own return and those of the `present` lookups. If the remove is last, the add is as late and the remove
-as early as the `present` lookups allow, which is best for the `missing` ones.
+   If the add is last, it takes effect at the latest invocation among itself, the remove and the `missing` lookups.
+   That must precede its own return and those of the `present` lookups. If the remove is last, the add is as late and
+   the remove as early as the `present` lookups allow, which is best for the `missing` ones.
 
 2. Full reads of a grow-only set. Sorted by size, each read must be a subset of the next, and each add lies just before
    the first read that contains it. This gives a sequence of groups, which is valid if no action returns before one in
@@ -24,23 +24,23 @@ from typing import Final, cast
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.model import Call
-from raftstorm.checkers.models.sets import shown_twice
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome, OutOfReach
+from raftstorm.checkers.models.sets import duplicate_element
+from raftstorm.checkers.objects.outcome import Linearizable, NotApplicable, Outcome, Violation
 
 NAME: Final = "elements one by one, or reads by size; log-linear"
 
 
-MOST_LOOKS: Final = 1 << 18
+MAX_PAIRS: Final = 1 << 18
 """The maximum number of (read, element) pairs examined in case 3."""
 
 
 def decide(actions: Sequence[Action]) -> Outcome:
-    """Decides linearizability, or raises OutOfReach if this algorithm does not apply."""
+    """Decides linearizability, or raises NotApplicable if this algorithm does not apply."""
     if any(action.call.f == "read" for action in actions):
-        twice = next((action for action in actions if shown_twice(action.call) is not None), None)
-        return Contradiction([twice]) if twice is not None else _snapshots(actions)
+        twice = next((action for action in actions if duplicate_element(action.call) is not None), None)
+        return Violation([twice]) if twice is not None else _snapshots(actions)
     if len({action.call.input for action in actions}) > 1:
-        raise OutOfReach("the history was not split by element")
+        raise NotApplicable("the history was not split by element")
     return _one_element(actions)
 
 
@@ -48,7 +48,7 @@ def _once_at_most(actions: Sequence[Action], f: str) -> Action | None:
     found = [action for action in actions if action.call.f == f]
     if len(found) > 1:
         past = "added" if f == "add" else "removed"
-        raise OutOfReach(f"an element may have been {past} more than once")
+        raise NotApplicable(f"an element may have been {past} more than once")
     return found[0] if found else None
 
 
@@ -68,7 +68,7 @@ def _one_element(actions: Sequence[Action]) -> Outcome:
         if timed is not None:
             timed.sort(key=lambda each: each[:2])
             return Linearizable([action for _, _, action in timed])
-    return Contradiction(actions)
+    return Violation(actions)
 
 
 Timed = list[tuple[int, int, Action]]
@@ -86,8 +86,6 @@ def _add_last(add: Action, remove: Action | None, present: Sequence[Action], mis
     before = [*missing, *([remove] if remove is not None else [])]
     moment = max(action.invoked for action in [add, *before])
     if moment >= min(action.returned for action in [add, *present]):
-        return None
-    if remove is not None and remove.returned <= remove.invoked:
         return None
     return [
         *((action.invoked, 0, action) for action in before),
@@ -120,22 +118,22 @@ def _snapshots(actions: Sequence[Action]) -> Outcome:
         violation = _single_element_violation(actions)
         if violation is not None:
             return violation
-        raise OutOfReach("full reads are mixed with removes or lookups")
+        raise NotApplicable("full reads are mixed with removes or lookups")
     adds: dict[object, Action] = {}
     for action in actions:
         if action.call.f == "add" and adds.setdefault(action.call.input, action) is not action:
-            raise OutOfReach("an element may have been added more than once")
+            raise NotApplicable("an element may have been added more than once")
     reads = [action for action in actions if action.call.f == "read"]
     reads.sort(key=lambda read: (len(_elements(read)), read.invoked))
     for smaller, larger in pairwise(reads):
         if not _elements(smaller) <= _elements(larger):
-            return Contradiction([smaller, larger])
+            return Violation([smaller, larger])
     if reads and not _elements(reads[-1]) <= adds.keys():
-        return Contradiction([next(read for read in reads if not _elements(read) <= adds.keys())])
+        return Violation([next(read for read in reads if not _elements(read) <= adds.keys())])
     return _in_groups(_groups(adds, reads))
 
 
-def _single_element_violation(actions: Sequence[Action]) -> Contradiction | None:
+def _single_element_violation(actions: Sequence[Action]) -> Violation | None:
     """Finds a violation that involves only one element."""
     reads = [action for action in actions if action.call.f == "read"]
     changes: dict[object, list[Action]] = {element: [] for read in reads for element in _elements(read)}
@@ -143,13 +141,13 @@ def _single_element_violation(actions: Sequence[Action]) -> Contradiction | None
     for action in actions:
         if action.call.f != "read":
             (lookups if action.call.f == "contains" else changes).setdefault(action.call.input, []).append(action)
-    if len(changes) * len(reads) > MOST_LOOKS:
+    if len(changes) * len(reads) > MAX_PAIRS:
         return None
     for element, updates in changes.items():
         seen = [*lookups.get(element, ()), *(_as_lookup(read, element) for read in reads)]
         if _is_invalid([*updates, *seen]):
             blamed = {action.invoked for action in [*updates, *_minimal_lookups(updates, seen)]}
-            return Contradiction([action for action in actions if action.invoked in blamed])
+            return Violation([action for action in actions if action.invoked in blamed])
     return None
 
 
@@ -160,8 +158,8 @@ def _as_lookup(read: Action, element: object) -> Action:
 
 def _is_invalid(of_one_element: Sequence[Action]) -> bool:
     try:
-        return isinstance(_one_element(of_one_element), Contradiction)
-    except OutOfReach:
+        return isinstance(_one_element(of_one_element), Violation)
+    except NotApplicable:
         return False
 
 
@@ -203,7 +201,7 @@ def _in_groups(groups: Sequence[Sequence[Action]]) -> Outcome:
     for group in groups:
         for action in group:
             if latest is not None and action.returned < latest.invoked and action.returned < PENDING:
-                return Contradiction([action, latest, *_between(reads, action, latest)])
+                return Violation([action, latest, *_between(reads, action, latest)])
         reads += [action for action in group if action.call.f == "read"]
         latest = max([*group, *([latest] if latest is not None else [])], key=lambda a: a.invoked, default=None)
     return Linearizable([action for group in groups for action in sorted(group, key=lambda a: a.invoked)])

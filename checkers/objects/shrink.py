@@ -24,20 +24,20 @@ import msgspec
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.models import UNKNOWN, Action, Model
-from raftstorm.checkers.models.containers import ADDS, DRAIN, TAKES, mentioned
+from raftstorm.checkers.models.containers import ADDS, DRAIN, REMOVALS, known_elements
 from raftstorm.checkers.models.model import Value
 from raftstorm.checkers.objects.decide import decide
-from raftstorm.checkers.objects.outcome import Contradiction
-from raftstorm.checkers.objects.prefix_removal import after, beginnings, can_be_cut, weakened
+from raftstorm.checkers.objects.outcome import Violation
+from raftstorm.checkers.objects.prefix_removal import can_be_cut, start_states, suffix_from, weaken
 
-MOST_TRIES: Final = 1_000
-MOST_TIMES: Final = 3
-FREE_LOOKS: Final = 20
-"""Shrinking gets this many budget checks, plus MOST_TIMES as many as the verdict used."""
+MAX_ATTEMPTS: Final = 1_000
+VERDICT_MULTIPLE: Final = 3
+EXTRA_CHECKS: Final = 20
+"""Shrinking gets this many budget checks, plus VERDICT_MULTIPLE as many as the verdict used."""
 
 
 @dataclass(frozen=True)
-class Shrunk:
+class Counterexample:
     """A counterexample: `core` is invalid even given the weakened `context`.
 
     `minimal` is False if shrinking was cut short. Events before `cut` were dropped.
@@ -50,69 +50,75 @@ class Shrunk:
 
 
 def with_context(
-    model: Model, everything: Sequence[Action], core: Sequence[Action], once: Container[Value]
+    model: Model, all_actions: Sequence[Action], core: Sequence[Action], once: Container[Value]
 ) -> list[Action]:
     """Returns the core and the relevant weakened actions. `once` holds the elements added exactly once."""
     kept = {action.invoked: action for action in core}
-    found = (kept.get(action.invoked) or weakened(model, action) for action in everything)
-    return list(model.relevant(_kept_from_others([action for action in found if action is not None], once)))
+    found = (kept.get(action.invoked) or weaken(model, action) for action in all_actions)
+    return list(model.relevant(_exclude_claimed_elements([action for action in found if action is not None], once)))
 
 
-def _kept_from_others(actions: Sequence[Action], once: Container[Value]) -> Sequence[Action]:
+def _exclude_claimed_elements(actions: Sequence[Action], once: Container[Value]) -> Sequence[Action]:
     """Marks indeterminate removals with the elements that they did not take."""
-    unknown = [action for action in actions if action.call.f in (*TAKES, DRAIN) and action.call.output is UNKNOWN]
+    unknown = [action for action in actions if action.call.f in (*REMOVALS, DRAIN) and action.call.output is UNKNOWN]
     if not unknown:
         return actions
-    named = [element for a in actions if a.call.f not in ADDS and not a.certain for element in mentioned(a.call)]
+    named = [element for a in actions if a.call.f not in ADDS and not a.certain for element in known_elements(a.call)]
     others = frozenset(element for element in named if element in once)
     marked = {a.invoked: msgspec.structs.replace(a, call=a.call._replace(input=others)) for a in unknown}
     return [marked.get(action.invoked, action) for action in actions]
 
 
-def shrink(model: Model, everything: Sequence[Action], found: Contradiction, effort: Effort) -> Shrunk:
-    """Shrinks the contradiction `found` within the actions `everything`."""
-    shrinker = _from_suffix(model, everything, found, effort) or _start(model, everything, found, effort)
+def shrink(
+    model: Model, all_actions: Sequence[Action], found: Violation, shrink_budget: ShrinkBudget
+) -> Counterexample:
+    """Shrinks the contradiction `found` within the actions `all_actions`."""
+    shrinker = _from_suffix(model, all_actions, found, shrink_budget) or _start(
+        model, all_actions, found, shrink_budget
+    )
     shrinker.run()
     left = {action.invoked for action in shrinker.core}
     context = [action for action in shrinker.all if action.invoked not in left and action.invoked >= 0]
-    return Shrunk(shrinker.core, context, shrinker.minimal, shrinker.cut)
+    return Counterexample(shrinker.core, context, shrinker.minimal, shrinker.cut)
 
 
-def _from_suffix(model: Model, everything: Sequence[Action], found: Contradiction, effort: Effort) -> _Shrinker | None:
+def _from_suffix(
+    model: Model, all_actions: Sequence[Action], found: Violation, shrink_budget: ShrinkBudget
+) -> _Shrinker | None:
     """Starts from an invalid suffix, if there is one. This is tried first, because a suffix is quick to check."""
     if not can_be_cut(model, found.actions):
         return None
     end = max(action.returned for action in found.actions)
-    candidate = [action for action in everything if action.returned <= end and action.invoked >= 0]
-    once = _added_once(everything)
-    start = _Shrinker(model, _until(everything, end, once), candidate, once, effort)
-    return start if start.truncate(everything) else None
+    candidate = [action for action in all_actions if action.returned <= end and action.invoked >= 0]
+    once = _added_once(all_actions)
+    start = _Shrinker(model, _until(all_actions, end, once), candidate, once, shrink_budget)
+    return start if start.truncate(all_actions) else None
 
 
-def _start(model: Model, everything: Sequence[Action], found: Contradiction, effort: Effort) -> _Shrinker:
+def _start(model: Model, all_actions: Sequence[Action], found: Violation, shrink_budget: ShrinkBudget) -> _Shrinker:
     """Starts from the first invalid candidate: the actions that the algorithm blamed, those plus all drains, or
     everything.
     """
-    certain = [action for action in everything if action.certain and action.invoked >= 0]
-    once = _added_once(everything)
+    certain = [action for action in all_actions if action.certain and action.invoked >= 0]
+    once = _added_once(all_actions)
     blamed = {action.invoked for action in found.actions}
     core = [action for action in certain if action.invoked in blamed]
     with_drains = [action for action in certain if action.invoked in blamed or action.call.f == DRAIN]
     for candidate in (core, with_drains):
         end = max(action.returned for action in candidate)
-        start = _Shrinker(model, _until(everything, end, once), candidate, once, effort)
-        if start.is_contradiction():
+        start = _Shrinker(model, _until(all_actions, end, once), candidate, once, shrink_budget)
+        if start.is_violation():
             return start
-    return _Shrinker(model, everything, certain, once, effort)
+    return _Shrinker(model, all_actions, certain, once, shrink_budget)
 
 
-def _until(everything: Sequence[Action], end: int, once: Container[Value]) -> list[Action]:
+def _until(all_actions: Sequence[Action], end: int, once: Container[Value]) -> list[Action]:
     """Returns the actions invoked by `end`, and later removals that constrain the indeterminate ones."""
-    found = [action for action in everything if action.invoked <= end]
-    if any(action.call.f in (*TAKES, DRAIN) and action.call.output is UNKNOWN for action in found):
+    found = [action for action in all_actions if action.invoked <= end]
+    if any(action.call.f in (*REMOVALS, DRAIN) and action.call.output is UNKNOWN for action in found):
         inside = {action.call.input for action in found if action.call.f in ADDS and action.call.input in once}
-        late = (action for action in everything if action.invoked > end and action.call.f not in ADDS)
-        found += [action for action in late if inside.intersection(mentioned(action.call))]
+        late = (action for action in all_actions if action.invoked > end and action.call.f not in ADDS)
+        found += [action for action in late if inside.intersection(known_elements(action.call))]
     return found
 
 
@@ -125,24 +131,24 @@ class _Shrinker:
     def __init__(
         self,
         model: Model,
-        everything: Sequence[Action],
+        all_actions: Sequence[Action],
         core: Sequence[Action],
         once: Container[Value],
-        effort: Effort,
+        shrink_budget: ShrinkBudget,
     ) -> None:
         self.core = sorted(core, key=lambda action: action.invoked)
         self._once = once
-        self.all = with_context(model, everything, self.core, once)
+        self.all = with_context(model, all_actions, self.core, once)
         self.minimal = True
         self.cut: int | None = None
         self._model = model
-        self._effort = effort
-        self._tries = 0
+        self._shrink_budget = shrink_budget
+        self._attempts = 0
 
-    def is_contradiction(self) -> bool:
-        return self._contradicts(self.all, self.cut)
+    def is_violation(self) -> bool:
+        return self._violates(self.all, self.cut)
 
-    def truncate(self, everything: Sequence[Action]) -> bool:
+    def truncate(self, all_actions: Sequence[Action]) -> bool:
         """Cuts at the latest event that leaves a violation, found by exponential search from the end."""
         events = [action.invoked for action in self.core]
         valid, invalid = len(events), len(events) - 1
@@ -158,13 +164,13 @@ class _Shrinker:
                 valid = middle
         self.cut = events[invalid]
         self.core = self.core[invalid:]
-        self.all = after(self._model, self.all, self.cut)
-        self._once = _added_once(after(self._model, everything, self.cut))
-        self.minimal, self._tries = True, 0
+        self.all = suffix_from(self._model, self.all, self.cut)
+        self._once = _added_once(suffix_from(self._model, all_actions, self.cut))
+        self.minimal, self._attempts = True, 0
         return True
 
     def _is_invalid_after(self, cut: int) -> bool:
-        return self._contradicts(after(self._model, self.all, cut), cut)
+        return self._violates(suffix_from(self._model, self.all, cut), cut)
 
     def run(self) -> None:
         size = len(self.core)
@@ -173,10 +179,10 @@ class _Shrinker:
             self._drop_chunks(size)
 
     def _drop_chunks(self, size: int) -> None:
-        """Tries to leave out each piece of this size, oldest first."""
+        """Tries dropping each chunk of this size, oldest first."""
         at = 0
         while at < len(self.core) and len(self.core) > 1:
-            if self._tries > MOST_TRIES or self._effort.is_over:
+            if self._attempts > MAX_ATTEMPTS or self._shrink_budget.exhausted:
                 self.minimal = False
                 return
             smaller = self.core[:at] + self.core[at + size :]
@@ -185,25 +191,25 @@ class _Shrinker:
 
     def _drop(self, smaller: list[Action]) -> bool:
         rest = with_context(self._model, self.all, smaller, self._once)
-        if not self._contradicts(rest, self.cut):
+        if not self._violates(rest, self.cut):
             return False
         self.core, self.all = smaller, rest
         return True
 
-    def _contradicts(self, actions: Sequence[Action], cut: int | None) -> bool:
-        self._tries += 1
-        starts = () if cut is None else beginnings(self._model, actions)
+    def _violates(self, actions: Sequence[Action], cut: int | None) -> bool:
+        self._attempts += 1
+        starts = () if cut is None else start_states(self._model, actions)
         if starts is None:
             return False
         try:
-            decision = decide(self._model, actions, self._effort.one_try(), starts)
+            decision = decide(self._model, actions, self._shrink_budget.attempt_budget(), starts)
         except OutOfTime:
             self.minimal = False
             return False
-        return isinstance(decision.outcome, Contradiction)
+        return isinstance(decision.outcome, Violation)
 
 
-class Effort:
+class ShrinkBudget:
     """Measures the verdict's cost in budget checks, and then limits shrinking in proportion."""
 
     def __init__(self, budget: Budget) -> None:
@@ -211,13 +217,13 @@ class Effort:
         self._checks = 0
 
     @property
-    def verdicts(self) -> Budget:
+    def verdict_budget(self) -> Budget:
         return Budget(seconds_left=self._seconds_left)
 
-    def explaining(self) -> None:
-        self._checks = -MOST_TIMES * self._checks - FREE_LOOKS
+    def start_shrinking(self) -> None:
+        self._checks = -VERDICT_MULTIPLE * self._checks - EXTRA_CHECKS
 
-    def one_try(self) -> Budget:
+    def attempt_budget(self) -> Budget:
         """Returns the budget for one attempt: one free check, and a third of the remaining ones."""
         checks, limit = -1, max(2, -self._checks // 3)
 
@@ -226,12 +232,12 @@ class Effort:
             checks += 1
             if checks == 0:
                 return self._budget.seconds_left()
-            return self._seconds_left() if checks <= limit and not self.is_over else 0.0
+            return self._seconds_left() if checks <= limit and not self.exhausted else 0.0
 
         return Budget(seconds_left=seconds_left)
 
     @property
-    def is_over(self) -> bool:
+    def exhausted(self) -> bool:
         return self._checks >= 0 or self._budget.seconds_left() <= 0
 
     def _seconds_left(self) -> float:

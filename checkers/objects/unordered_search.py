@@ -17,8 +17,8 @@ from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.models import UNKNOWN, Action
-from raftstorm.checkers.models.containers import ADDS, DRAIN, asks_for_absence, mentioned
-from raftstorm.checkers.objects.outcome import Contradiction, Linearizable, Outcome
+from raftstorm.checkers.models.containers import ADDS, DRAIN, known_elements, observes_absence
+from raftstorm.checkers.objects.outcome import Linearizable, Outcome, Violation
 from raftstorm.checkers.objects.search import Path, unfold
 
 NAME: Final = "search for the moments at which the queue was empty"
@@ -51,7 +51,7 @@ Frontier: TypeAlias = dict[tuple[tuple[int, ...], frozenset[Step]], QueueState]
 class _Search:
     def __init__(self, actions: Sequence[Action], budget: Budget) -> None:
         self._actions = {action.invoked: action for action in actions}
-        self._elements = list(dict.fromkeys(element for action in actions for element in mentioned(action.call)))
+        self._elements = list(dict.fromkeys(element for action in actions for element in known_elements(action.call)))
         self._numbers = {element: number for number, element in enumerate(self._elements)}
         self._indeterminate: list[Action] = []
         self._budget = budget
@@ -69,7 +69,7 @@ class _Search:
                     if all(step.kind != OBSERVE for step in steps):
                         self._keep(frontier, self._apply(state, steps))
                 if not frontier:
-                    return Contradiction([a for a in actions if a.certain and a.returned <= index])
+                    return Violation([a for a in actions if a.certain and a.returned <= index])
                 states = list(frontier.values())
             elif action.call.output is UNKNOWN:
                 self._indeterminate.append(action)
@@ -80,9 +80,9 @@ class _Search:
 
     def _steps(self, action: Action) -> Iterator[Step]:
         kind = ADD if action.call.f in ADDS else REMOVE
-        for position, element in enumerate(mentioned(action.call)):
+        for position, element in enumerate(known_elements(action.call)):
             yield Step(action.returned, action.invoked, kind, self._numbers[element], position)
-        if action.certain and asks_for_absence(action.call):
+        if action.certain and observes_absence(action.call):
             yield Step(action.returned, action.invoked, OBSERVE)
 
     def _keep(self, frontier: Frontier, state: QueueState | None) -> bool:

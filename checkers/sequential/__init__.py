@@ -1,5 +1,7 @@
-"""Sequential consistency: one order of all operations, over all keys together, in which every process sees its own
-operations in the order it did them, and every read returns the last value written (Lamport 1979).
+"""Checks sequential consistency across all keys.
+
+It requires one order of all operations that respects each process's order, and in which every read returns the latest
+write (Lamport 1979).
 
 - `SequentialByIndex` trusts the log indexes that the nodes report, and decides exactly. Other read modes use
   `LinearizableByIndex` and `StaleByIndex`.

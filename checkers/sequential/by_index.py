@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.sequential.cas_mismatches import refused_matches
-from raftstorm.checkers.sequential.index_assignment import Window, unplaced
+from raftstorm.checkers.sequential.cas_mismatches import false_mismatches
+from raftstorm.checkers.sequential.index_assignment import Window, assign_indexes
 from raftstorm.checkers.sequential.steps import INITIAL, Step, describe, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -60,7 +60,7 @@ class StaleByIndex:
         return _not_reported(self.name, recording) or _check(self.name, recording, lambda completed: iter(()))
 
 
-def against_the_log(operations: Sequence[Operation], *, replay: bool) -> list[Anomaly]:
+def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> list[Anomaly]:
     """Returns the anomalies among linearizable operations that report a log index.
 
     With `replay`, values are checked too, provided that every response has an index and no indeterminate write is
@@ -68,7 +68,7 @@ def against_the_log(operations: Sequence[Operation], *, replay: bool) -> list[An
     """
     completed = [op for op in operations if op.outcome is EventType.OK]
     known = [op for op in completed if _index(op) is not None]
-    found = [*_shared_indexes(known), *_global_regressions(known), *_against_real_time(known)]
+    found = [*_shared_indexes(known), *_global_regressions(known), *_real_time_violations(known)]
     if replay and len(known) == len(completed):
         all_steps = steps(operations)
         if _repeated_unknown(all_steps) is None:
@@ -89,7 +89,7 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
     """Runs the common checks and `reads`, the mode's own check of read indexes."""
     operations = recording.history.operations
     completed = [op for op in operations if op.outcome is EventType.OK]
-    refused = list(refused_matches(operations))
+    refused = list(false_mismatches(operations))
     unclear = Verdict.INVALID if refused else Verdict.UNKNOWN
     result = Result(checker=name, verdict=unclear, anomalies=refused, operations=len(completed))
     unindexed = [op for op in completed if _index(op) is None]
@@ -105,7 +105,7 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
         *refused,
         *_shared_indexes(completed),
         *reads(completed),
-        *_against_real_time(completed),
+        *_real_time_violations(completed),
         *_replay(operations, all_steps),
     ]
     result.verdict = Verdict.INVALID if result.anomalies else Verdict.VALID
@@ -155,7 +155,7 @@ def _session_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     for op in completed:
         before = highest.get(op.process)
         if before is not None and not _is_entry(op) and _required_index(op) < _required_index(before):
-            yield _old(op, before, "index-went-back", f"it had already seen log index {_required_index(before)}")
+            yield _regression(op, before, "index-went-back", f"it had already seen log index {_required_index(before)}")
         if before is None or _required_index(op) > _required_index(before):
             highest[op.process] = op
 
@@ -165,10 +165,10 @@ def _global_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     for op in completed:
         before = seen.get(op.invoked)
         if before is not None and not _is_entry(op) and _required_index(op) < _required_index(before):
-            yield _old(op, before, "index-behind", f"log index {_required_index(before)} had been reported")
+            yield _regression(op, before, "index-behind", f"log index {_required_index(before)} had been reported")
 
 
-def _old(op: Operation, before: Operation, kind: str, known: str) -> Anomaly:
+def _regression(op: Operation, before: Operation, kind: str, known: str) -> Anomaly:
     text = f"{describe(op)}{_where(op)}, at log index {_required_index(op)}, after {known}: {describe(before)}"
     return Anomaly(kind=kind, key=op.key, operations=[before.invoked, op.invoked], text=text)
 
@@ -193,7 +193,7 @@ def _seen_before(operations: Sequence[Operation]) -> dict[int, Operation]:
     return found
 
 
-def _against_real_time(completed: Sequence[Operation]) -> Iterator[Anomaly]:
+def _real_time_violations(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     seen = _seen_before(completed)
     for op in filter(_is_entry, completed):
         before = seen.get(op.invoked)
@@ -225,7 +225,7 @@ def _replay(operations: Sequence[Operation], all_steps: Sequence[Step]) -> Itera
     for key_steps in by_key.values():
         yield from _replay_key(key_steps, seen_before, windows)
     taken = {_required_index(op) for op in operations if op.outcome is EventType.OK and _is_entry(op)}
-    yield from unplaced(windows, taken)
+    yield from assign_indexes(windows, taken)
 
 
 def _replay_key(
@@ -288,7 +288,7 @@ def _windows(
 
 
 def _observation(step: Step) -> _Observation:
-    """Returns a compare-and-set that matched read the state just below its own entry."""
+    """Returns what the step observed. A matching compare-and-set read the state just below its own entry."""
     assert step.reads is not None
     return _Observation(_required_index(step.operation) - (step.writes is not None), step.reads, step)
 

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.sequential.cas_mismatches import refused_matches
+from raftstorm.checkers.sequential.cas_mismatches import false_mismatches
 from raftstorm.checkers.sequential.explain import explain
-from raftstorm.checkers.sequential.forced_order import Order, UnwrittenValue
+from raftstorm.checkers.sequential.forced_order import ForcedOrder, UnwrittenValue
 from raftstorm.checkers.sequential.search import search
 from raftstorm.checkers.sequential.steps import INITIAL, AmbiguousValues, Step, describe, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
@@ -31,24 +31,24 @@ class SequentialByValue:
     def check(self, recording: Recording, budget: Budget) -> Result:
         all_steps = steps(recording.history.operations)
         result = Result(checker=self.name, verdict=Verdict.VALID, operations=len(all_steps))
-        refused = next(refused_matches(recording.history.operations), None)
+        refused = next(false_mismatches(recording.history.operations), None)
         if refused is not None:
-            return _refuted(result, refused, "a compare-and-set that was refused though the value matched")
-        if is_witness(all_steps, claimed_order(all_steps)):
+            return _refuted(result, refused, "a compare-and-set that reported a false mismatch")
+        if is_witness(all_steps, reported_order(all_steps)):
             result.algorithm = "witness: the order of the reported log indexes, checked by value"
             return result
         try:
-            order = Order(all_steps)
+            order = ForcedOrder(all_steps)
         except UnwrittenValue as error:
-            return _refuted(result, _unwritten(all_steps[error.step].operation), "a value that nobody wrote")
+            return _refuted(result, _unwritten(all_steps[error.step].operation), "a value that was never written")
         except AmbiguousValues as error:
             result.verdict, result.reason = Verdict.UNKNOWN, f"{error}, so reads cannot identify the writer"
             return result
         if order.saturate(budget) is None:
             return _refuted(result, explain(order, budget), "saturation (Zennou et al., CAV 2019)")
-        return self._searched(order, result, budget)
+        return self._search(order, result, budget)
 
-    def _searched(self, order: Order, result: Result, budget: Budget) -> Result:
+    def _search(self, order: ForcedOrder, result: Result, budget: Budget) -> Result:
         result.algorithm = "bounded search after saturation"
         try:
             found = search(order, budget, self.search_steps)
@@ -76,7 +76,7 @@ def _unwritten(read: Operation) -> Anomaly:
         kind="invented-value",
         key=read.key,
         operations=[read.invoked],
-        text=f"{describe(read)}, and nobody ever wrote that value there",
+        text=f"{describe(read)}, but that value was never written there",
     )
 
 
@@ -84,27 +84,27 @@ def _no_order(all_steps: Sequence[Step]) -> Anomaly:
     return Anomaly(
         kind="no-sequential-order",
         operations=[step.operation.invoked for step in all_steps],
-        text=f"all orders of these {len(all_steps)} operations that keep each process's own order were tried, "
-        "and in each some read returns a value that is not the last one written",
+        text=f"in every order of these {len(all_steps)} operations that respects process order, "
+        "some read misses the latest write",
     )
 
 
-def claimed_order(all_steps: Sequence[Step]) -> list[int]:
+def reported_order(all_steps: Sequence[Step]) -> list[int]:
     """Sorts the steps by reported log index, with reads after the write at their index.
 
     An indeterminate write goes just before its first read. Any other step without an index follows its session.
     """
     first_seen: dict[tuple[str | None, bytes], int] = {}
     for step in all_steps:
-        index = _claimed(step)
+        index = _reported_index(step)
         if index is not None and step.reads is not None:
             at = index - (step.writes is not None)
-            place = (step.key, step.reads)
-            first_seen[place] = min(at, first_seen.get(place, at))
+            keyed_value = (step.key, step.reads)
+            first_seen[keyed_value] = min(at, first_seen.get(keyed_value, at))
     last: dict[int, int] = {}
     ranked: list[tuple[int, int, int]] = []
     for number, step in enumerate(all_steps):
-        index = _claimed(step)
+        index = _reported_index(step)
         if index is None and step.writes is not None:
             index = first_seen.get((step.key, step.writes))
         at = last.get(step.session, 0) if index is None else index
@@ -113,14 +113,13 @@ def claimed_order(all_steps: Sequence[Step]) -> list[int]:
     return [number for _, _, number in sorted(ranked)]
 
 
-def _claimed(step: Step) -> int | None:
+def _reported_index(step: Step) -> int | None:
     completion = step.operation.completion
     return completion.log_index if completion is not None else None
 
 
 def is_witness(all_steps: Sequence[Step], order: Sequence[int]) -> bool:
-    """Returns True if the order holds every step once, keeps each session's own order, and explains every read: the
-    definition of sequential consistency, word for word."""
+    """Returns True if the order contains every step once, respects session order, and satisfies every read."""
     if sorted(order) != list(range(len(all_steps))):
         return False
     state: dict[str | None, bytes] = {}

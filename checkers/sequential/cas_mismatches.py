@@ -11,7 +11,7 @@ from raftstorm.checkers.sequential.steps import describe
 from raftstorm.checkers.verdict import Anomaly
 
 
-def refused_matches(operations: Iterable[Operation]) -> Iterator[Anomaly]:
+def false_mismatches(operations: Iterable[Operation]) -> Iterator[Anomaly]:
     """Yields an anomaly for each compare-and-set whose reported mismatch is impossible."""
     for op in operations:
         if op.f == "cas" and op.outcome is EventType.OK and not op.matched and _saw_what_it_expected(op):

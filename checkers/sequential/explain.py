@@ -11,19 +11,19 @@ from collections.abc import Sequence
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.sequential.forced_order import Edge, Order, Why
+from raftstorm.checkers.sequential.forced_order import Edge, EdgeReason, ForcedOrder
 from raftstorm.checkers.sequential.steps import Step, describe, observed
 from raftstorm.checkers.verdict import Anomaly
 
-_STARTS = 50
+_MAX_STARTS = 50
 """How many steps are tried as the start of a cycle; the shortest cycle is taken."""
 
 
-def explain(order: Order, budget: Budget) -> Anomaly:
+def explain(order: ForcedOrder, budget: Budget) -> Anomaly:
     """Builds the anomaly for an order that has a cycle."""
     chosen = _with_readers(order, _support(order, _shortest_cycle(order)))
-    kept = _shrink([order.steps[number] for number in sorted(chosen)], order.writes_in_time, budget)
-    small = Order(kept, order.writes_in_time)
+    kept = _shrink([order.steps[number] for number in sorted(chosen)], order.real_time_writes, budget)
+    small = ForcedOrder(kept, order.real_time_writes)
     assert small.saturate(Budget()) is None
     cycle = _shortest_cycle(small)
     return Anomaly(
@@ -34,7 +34,7 @@ def explain(order: Order, budget: Budget) -> Anomaly:
     )
 
 
-def _cyclic(order: Order) -> set[int]:
+def _cyclic(order: ForcedOrder) -> set[int]:
     """Returns the steps on or between cycles: what remains when the ends are removed from both sides."""
     into, out = list(order.sources_count), [len(targets) for targets in order.targets]
     sources: list[list[int]] = [[] for _ in order.steps]
@@ -53,10 +53,10 @@ def _cyclic(order: Order) -> set[int]:
     return left
 
 
-def _shortest_cycle(order: Order) -> list[Edge]:
+def _shortest_cycle(order: ForcedOrder) -> list[Edge]:
     inside = _cyclic(order)
     best: list[Edge] | None = None
-    for start in sorted(inside)[:_STARTS]:
+    for start in sorted(inside)[:_MAX_STARTS]:
         path = _path(order, start, start, inside, rounds=None)
         if path is not None and (best is None or len(path) < len(best)):
             best = path
@@ -65,7 +65,7 @@ def _shortest_cycle(order: Order) -> list[Edge]:
     return best
 
 
-def _path(order: Order, start: int, goal: int, inside: set[int] | None, rounds: int | None) -> list[Edge] | None:
+def _path(order: ForcedOrder, start: int, goal: int, inside: set[int] | None, rounds: int | None) -> list[Edge] | None:
     """Returns a shortest non-empty path, using only edges from before round `rounds` if that is given."""
     parents: dict[int, Edge] = {}
     queue = deque([start])
@@ -91,8 +91,8 @@ def _trace_back(parents: dict[int, Edge], start: int, goal: int) -> list[Edge]:
     return path[::-1]
 
 
-def _support(order: Order, cycle: Sequence[Edge]) -> set[int]:
-    """Returns the steps of the cycle and of the paths that its derived edges rest on, all the way down."""
+def _support(order: ForcedOrder, cycle: Sequence[Edge]) -> set[int]:
+    """Returns the steps of the cycle and, recursively, of the paths that justify its derived edges."""
     chosen: set[int] = set()
     waiting = list(cycle)
     seen: set[tuple[int, int]] = set()
@@ -110,10 +110,10 @@ def _support(order: Order, cycle: Sequence[Edge]) -> set[int]:
     return chosen | _sources_of(order, chosen)
 
 
-def _premises(order: Order, edge: Edge) -> list[Edge]:
-    if edge.read is None or edge.why is Why.INITIAL:
+def _premises(order: ForcedOrder, edge: Edge) -> list[Edge]:
+    if edge.read is None or edge.why is EdgeReason.INITIAL:
         return []
-    if edge.why is Why.OVERWRITTEN_BEFORE:
+    if edge.why is EdgeReason.OVERWRITTEN_BEFORE:
         begin, end = edge.source, edge.read
     else:
         source = order.source[edge.read]
@@ -122,7 +122,7 @@ def _premises(order: Order, edge: Edge) -> list[Edge]:
     return _path(order, begin, end, None, edge.round) or []
 
 
-def _sources_of(order: Order, chosen: set[int]) -> set[int]:
+def _sources_of(order: ForcedOrder, chosen: set[int]) -> set[int]:
     """Returns the writes that the chosen steps read from, transitively."""
     added: set[int] = set()
     waiting = list(chosen)
@@ -134,7 +134,7 @@ def _sources_of(order: Order, chosen: set[int]) -> set[int]:
     return added
 
 
-def _with_readers(order: Order, chosen: set[int]) -> set[int]:
+def _with_readers(order: ForcedOrder, chosen: set[int]) -> set[int]:
     """Adds, for each indeterminate write, a chain of readers that ends at a completed operation."""
     reader_of: dict[int, int] = {}
     waiting = deque(number for number, step in enumerate(order.steps) if not _is_unknown(step))
@@ -163,11 +163,11 @@ def _happened(steps: Sequence[Step]) -> list[Step]:
     return [step for step in steps if not _is_unknown(step) or id(step) in kept]
 
 
-def _contradicts(kept: Sequence[Step], writes_in_time: bool, budget: Budget) -> bool:
-    return Order(kept, writes_in_time).saturate(budget) is None
+def _has_cycle(kept: Sequence[Step], real_time_writes: bool, budget: Budget) -> bool:
+    return ForcedOrder(kept, real_time_writes).saturate(budget) is None
 
 
-def _shrink(kept: list[Step], writes_in_time: bool, budget: Budget) -> list[Step]:
+def _shrink(kept: list[Step], real_time_writes: bool, budget: Budget) -> list[Step]:
     """Removes steps one at a time until the counterexample is minimal or time runs out."""
     before = len(kept) + 1
     try:
@@ -175,7 +175,7 @@ def _shrink(kept: list[Step], writes_in_time: bool, budget: Budget) -> list[Step
             before = len(kept)
             for step in kept[::-1]:
                 fewer = _happened([other for other in kept if other is not step])
-                if _may_leave_out(step, fewer) and _contradicts(fewer, writes_in_time, budget):
+                if _may_leave_out(step, fewer) and _has_cycle(fewer, real_time_writes, budget):
                     kept = fewer
     except OutOfTime:
         pass
@@ -186,15 +186,15 @@ def _may_leave_out(step: Step, others: Sequence[Step]) -> bool:
     return step.writes is None or not any(other.key == step.key and other.reads == step.writes for other in others)
 
 
-def _sentence(order: Order, edge: Edge) -> str:
+def _sentence(order: ForcedOrder, edge: Edge) -> str:
     before, after = (describe(order.steps[number].operation) for number in (edge.source, edge.target))
-    if edge.why is Why.PROCESS:
+    if edge.why is EdgeReason.PROCESS:
         return f"{before}, and then {after}"
-    if edge.why is Why.READS_FROM:
+    if edge.why is EdgeReason.READS_FROM:
         return f"{before}, which must come before {after}"
-    if edge.why is Why.TIME:
+    if edge.why is EdgeReason.TIME:
         return f"{before}, which completed before this began: {after}"
-    if edge.why is Why.INITIAL:
+    if edge.why is EdgeReason.INITIAL:
         return f"{before}, the initial value, which must come before {after}"
     assert edge.read is not None
     read = describe(order.steps[edge.read].operation)

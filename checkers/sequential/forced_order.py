@@ -1,11 +1,11 @@
 """Derives the orderings that every sequentially consistent order must contain.
 
-This is the saturation of Zennou, Biswas,
-Bouajjani, Enea and Erradi, "Gradual Consistency Checking" (CAV 2019), section 5, on vector clocks.
+This is the saturation of Zennou, Biswas, Bouajjani, Enea and Erradi, "Gradual Consistency Checking" (CAV 2019),
+section 5, on vector clocks.
 
 The certain edges are process order, reads-from, and that a read of the initial value precedes every write to its key;
 where writes are known to be linearizable, also that a write precedes those that were invoked after it had returned.
-From them follow others, until nothing new follows. For a read r that returned what w wrote, and another write v to
+Further edges are derived to a fixed point. For a read r that returned what w wrote, and another write v to
 the same key:
 
 - if v precedes r, then v precedes w (else r would have seen v);
@@ -40,7 +40,7 @@ _CELLS = 1 << 22
 """The maximum number of clock comparisons per batch, which bounds memory use."""
 
 
-class Why(StrEnum):
+class EdgeReason(StrEnum):
     PROCESS = "process order"
     READS_FROM = "reads from"
     INITIAL = "reads the initial value"
@@ -55,7 +55,7 @@ class Edge:
 
     source: int
     target: int
-    why: Why
+    why: EdgeReason
     round: int = 0
     read: int | None = None
 
@@ -69,13 +69,12 @@ class UnwrittenValue(Exception):
 
 
 @dataclass
-class Order:
+class ForcedOrder:
     """The steps of a history, and the edges known so far."""
 
     steps: Sequence[Step]
-    writes_in_time: bool = False
-    """Whether writes (everything except reads) also respect time: one that was acknowledged before another was invoked
-    precedes it."""
+    real_time_writes: bool = False
+    """True if all steps other than reads must also respect real-time order."""
     edges: dict[tuple[int, int], Edge] = field(default_factory=dict)
     source: dict[int, int | None] = field(default_factory=dict)
     """The step that each read returned, or None for the initial value."""
@@ -91,7 +90,7 @@ class Order:
         self._build_chains()
         self._build_sources()
         self._build_keys()
-        if self.writes_in_time:
+        if self.real_time_writes:
             self._build_times()
 
     def _build_chains(self) -> None:
@@ -101,7 +100,7 @@ class Order:
             if chain == len(self.chains):
                 self.chains.append([])
             if self.chains[chain]:
-                self.add(Edge(self.chains[chain][-1], number, Why.PROCESS))
+                self.add(Edge(self.chains[chain][-1], number, EdgeReason.PROCESS))
             self.chain[number], self.position[number] = chain, len(self.chains[chain])
             self.chains[chain].append(number)
 
@@ -115,7 +114,7 @@ class Order:
                 raise UnwrittenValue(number)
             self.source[number] = writer
             if writer is not None:
-                self.add(Edge(writer, number, Why.READS_FROM))
+                self.add(Edge(writer, number, EdgeReason.READS_FROM))
 
     def _build_keys(self) -> None:
         writes: dict[str | None, dict[int, list[int]]] = {}
@@ -138,10 +137,10 @@ class Order:
             end = bisect_left(returned, self.steps[number].operation.invoked)
             begin = bisect_left(returned, latest[end - 1]) if end else 0
             for before in by_return[begin:end]:
-                self.add(Edge(before, number, Why.TIME))
+                self.add(Edge(before, number, EdgeReason.TIME))
 
     def add(self, edge: Edge) -> bool:
-        """Returns True if it was new."""
+        """Adds an edge, and returns True if it is new."""
         if (edge.source, edge.target) in self.edges:
             return False
         self.edges[edge.source, edge.target] = edge
@@ -195,7 +194,7 @@ class Order:
         write = own[np.maximum(last, 0)]
         new = (last >= 0) & (sources != -1) & (write != sources) & (clocks[sources, chain] <= self.position[write])
         for at in np.flatnonzero(new):
-            yield Edge(int(write[at]), int(sources[at]), Why.OVERWRITTEN_BEFORE, number, int(reads[at]))
+            yield Edge(int(write[at]), int(sources[at]), EdgeReason.OVERWRITTEN_BEFORE, number, int(reads[at]))
 
     def _after_sources(self, clocks: Clocks, reads: Any, sources: Any, own: Any, number: int) -> Iterator[Edge]:
         """Applies the second rule to the first write of a session that follows each read's source."""
@@ -211,5 +210,5 @@ class Order:
         write = own[np.minimum(first, len(own) - 1)]
         new = (first < len(own)) & (clocks[write, self.chain[reads]] <= self.position[reads])
         for at in np.flatnonzero(new):
-            why = Why.INITIAL if sources[at] == -1 else Why.READ_BEFORE
+            why = EdgeReason.INITIAL if sources[at] == -1 else EdgeReason.READ_BEFORE
             yield Edge(int(reads[at]), int(write[at]), why, number, int(reads[at]))

@@ -20,7 +20,7 @@ class Window:
     observer: Step
 
 
-def unplaced(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
+def assign_indexes(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
     """Yields an anomaly for each write that cannot be given a free index."""
     pending = sorted(windows, key=lambda window: window.above)
     waiting: list[tuple[int, int, Window]] = []

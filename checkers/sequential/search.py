@@ -8,26 +8,26 @@ for, and memoizes dead ends.
 from __future__ import annotations
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.sequential.forced_order import Order
+from raftstorm.checkers.sequential.forced_order import ForcedOrder
 from raftstorm.checkers.sequential.steps import INITIAL
 
-_SPEND_EVERY = 1024
+_CHECK_INTERVAL = 1024
 
 
-def search(order: Order, budget: Budget, most_states: int) -> list[int] | None:
+def search(order: ForcedOrder, budget: Budget, max_states: int) -> list[int] | None:
     """Returns an order of all steps that is sequentially consistent, or None if there is none.
 
-    Raises OutOfTime after `most_states` states, or when the budget is used up."""
-    return _Search(order, budget, most_states).run()
+    Raises OutOfTime after `max_states` states, or when the budget is used up."""
+    return _Search(order, budget, max_states).run()
 
 
 class _Search:
     """Searches with an explicit stack, because histories exceed Python's recursion limit."""
 
-    def __init__(self, order: Order, budget: Budget, most_states: int) -> None:
+    def __init__(self, order: ForcedOrder, budget: Budget, max_states: int) -> None:
         self._order = order
         self._budget = budget
-        self._left = most_states
+        self._left = max_states
         self._missing = list(order.sources_count)
         self._ready = {number for number, count in enumerate(self._missing) if not count}
         self._values: dict[str | None, bytes] = {}
@@ -57,12 +57,12 @@ class _Search:
         self._left -= 1
         if self._left < 0:
             raise OutOfTime
-        if self._left % _SPEND_EVERY == 0:
+        if self._left % _CHECK_INTERVAL == 0:
             self._budget.spend()
         return self._state() in self._dead
 
     def _state(self) -> tuple[frozenset[int], frozenset[tuple[str | None, bytes]]]:
-        """Returns the ready steps determine the finished ones: those that no ready step precedes or equals."""
+        """Returns the memoization key. The ready steps determine which steps are finished."""
         return frozenset(self._ready), frozenset(self._values.items())
 
     def _fits(self, number: int) -> bool:

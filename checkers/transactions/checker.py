@@ -17,15 +17,15 @@ from raftstorm.checkers.transactions import (
     register_edges,
     register_findings,
 )
-from raftstorm.checkers.transactions.cycles import Circles, find
-from raftstorm.checkers.transactions.explain import Because, explain
+from raftstorm.checkers.transactions.cycles import Cycles, find
+from raftstorm.checkers.transactions.explain import EdgeExplainer, explain
 from raftstorm.checkers.transactions.findings import Finding
 from raftstorm.checkers.transactions.graph import Edges
 from raftstorm.checkers.transactions.isolation_levels import (
     canonical_model,
     implies,
-    left_open,
     not_ruled_out,
+    partly_forbidden,
     ruled_out,
     weakest,
 )
@@ -42,29 +42,29 @@ Versions: TypeAlias = Lists | Registers
 class ListAppend:
     """Checks transactions of `["append", key, element]` and `["r", key, null]` steps.
 
-    Elements must be unique per key. `promised` is the expected isolation level. Anomalies that it allows are reported
+    Elements must be unique per key. `expected` is the expected isolation level. Anomalies that it allows are reported
     in `details["beside"]`.
     """
 
-    promised: str = "strict-serializable"
+    expected: str = "strict-serializable"
     name: str = "list-append"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         """Checks the history. Raises NotOfModel for unsupported operations and ValueError for an unknown level."""
-        promised = canonical_model(self.promised)
+        expected = canonical_model(self.expected)
         table = tabulate(recording.history.operations, "append")
         lists = Lists(table)
         if (reason := _written_twice(table, lists.writers, "appended")) is not None:
-            return _unknown(self.name, table, promised, reason)
+            return _unknown(self.name, table, expected, reason)
         budget.spend()
         findings = list_findings.find(lists)
         budget.spend()
         edges = Edges(table.size)
         list_edges.add_edges(edges, lists)
-        circles = find(edges, table, lists.happened, budget)
+        cycles_found = find(edges, table, lists.happened, budget)
         orders = ["every read shows the order of the elements before it"]
         return _result(
-            self.name, promised, lists, findings, circles, partial(list_edges.because, lists), orders, budget
+            self.name, expected, lists, findings, cycles_found, partial(list_edges.explain_edge, lists), orders, budget
         )
 
 
@@ -76,38 +76,38 @@ class RwRegister:
     inferring version order from process order or real time; a level that includes that order is then not proven.
     """
 
-    promised: str = "strict-serializable"
+    expected: str = "strict-serializable"
     sequential_keys: bool | None = None
     linearizable_keys: bool | None = None
     name: str = "rw-register"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         """Checks the history. Raises NotOfModel for unsupported operations and ValueError for an unknown level."""
-        promised = canonical_model(self.promised)
+        expected = canonical_model(self.expected)
         table = tabulate(recording.history.operations, "w")
         registers = Registers(table)
         reason = _written_twice(table, registers.writers, "written")
         if registers.null_written is not None:
             reason = "null is written, which cannot be distinguished from the initial state"
         if reason is not None:
-            return _unknown(self.name, table, promised, reason)
+            return _unknown(self.name, table, expected, reason)
         budget.spend()
         by_process, by_realtime = self.sequential_keys is not False, self.linearizable_keys is not False
         findings = register_findings.find(registers)
         budget.spend()
         edges = Edges(table.size)
         register_edges.add_edges(edges, registers, by_process=by_process, by_realtime=by_realtime)
-        circles = find(edges, table, registers.happened, budget)
-        orders = ["initial state", "writes follow reads", "what else was read"]
+        cycles_found = find(edges, table, registers.happened, budget)
+        orders = ["initial state", "writes follow reads", "other reads of the transaction"]
         orders += ["process order"] * by_process + ["real time"] * by_realtime
-        because = partial(register_edges.because, registers)
+        explain_edge = partial(register_edges.explain_edge, registers)
         ignores_order = (
             not by_realtime
-            if implies(promised, "strong-snapshot-isolation")
-            else (not by_process and implies(promised, "strong-session-read-atomic"))
+            if implies(expected, "strong-snapshot-isolation")
+            else (not by_process and implies(expected, "strong-session-read-atomic"))
         )
         gap = "sequential_keys or linearizable_keys is off" if ignores_order else None
-        return _result(self.name, promised, registers, findings, circles, because, orders, budget, gap)
+        return _result(self.name, expected, registers, findings, cycles_found, explain_edge, orders, budget, gap)
 
 
 def _written_twice(table: Table, writers: Writers, verb: str) -> str | None:
@@ -119,13 +119,13 @@ def _written_twice(table: Table, writers: Writers, verb: str) -> str | None:
     return f"[key, value] {shown} is {verb} twice (events {first} and {second}), so reads cannot identify the writer"
 
 
-def _unknown(name: str, table: Table, promised: str, reason: str) -> Result:
+def _unknown(name: str, table: Table, expected: str, reason: str) -> Result:
     return Result(
         checker=name,
         verdict=Verdict.UNKNOWN,
         reason=reason,
         operations=table.size,
-        details={"promised": promised, "promise": _describe_guarantee(promised)},
+        details={"promised": expected, "promise": _describe_guarantee(expected)},
     )
 
 
@@ -135,27 +135,29 @@ def _describe_guarantee(model: str) -> str:
 
 def _result(
     name: str,
-    promised: str,
+    expected: str,
     versions: Versions,
     findings: Sequence[Finding],
-    circles: Circles,
-    because: Because,
+    cycles_found: Cycles,
+    explain_edge: EdgeExplainer,
     orders: Sequence[str],
     budget: Budget,
     gap: str | None = None,
 ) -> Result:
     """Builds the result. If the graph allows the level, this also proves it, unless `gap` gives a reason not to."""
-    counts = {found.kind: found.count for found in findings} | circles.count
-    anomalies = [anomaly for found in findings for anomaly in found.told]
-    anomalies += [explain(each, versions.table, because) for group in circles.told.values() for each in group]
-    violations = [anomaly for anomaly in anomalies if promised in ruled_out([anomaly.kind])]
-    allowed = [anomaly for anomaly in anomalies if promised not in ruled_out([anomaly.kind])]
-    undecided = sorted(kind for kind in circles.unsure if promised in ruled_out([kind]))
+    counts = {found.kind: found.count for found in findings} | cycles_found.count
+    anomalies = [anomaly for found in findings for anomaly in found.examples]
+    anomalies += [
+        explain(each, versions.table, explain_edge) for group in cycles_found.examples.values() for each in group
+    ]
+    violations = [anomaly for anomaly in anomalies if expected in ruled_out([anomaly.kind])]
+    allowed = [anomaly for anomaly in anomalies if expected not in ruled_out([anomaly.kind])]
+    undecided = sorted(kind for kind in cycles_found.incomplete if expected in ruled_out([kind]))
     reasons = [_search_limit_reason(undecided)] * bool(undecided) + [
-        _undecided_reason(promised, each) for each in left_open(promised, counts)
+        _undecided_reason(expected, each) for each in partly_forbidden(expected, counts)
     ]
     if not (violations or reasons or gap):
-        counterexample, gap = prove(promised, versions, {*counts, *circles.unsure}, budget)
+        counterexample, gap = prove(expected, versions, {*counts, *cycles_found.incomplete}, budget)
         if counterexample is not None:
             violations.append(counterexample)
             counts[counterexample.kind] = 1
@@ -167,11 +169,11 @@ def _result(
         verdict=verdict,
         anomalies=violations,
         reason="; ".join(reasons) if verdict is Verdict.UNKNOWN else None,
-        algorithm=f"{method} against {promised}{_summarize_anomalies(counts)}",
+        algorithm=f"{method} against {expected}{_summarize_anomalies(counts)}",
         operations=versions.table.size,
         details={
-            "promised": promised,
-            "promise": _describe_guarantee(promised),
+            "promised": expected,
+            "promise": _describe_guarantee(expected),
             "proven": verdict is not Verdict.UNKNOWN and not unproven,
             "anomalies": counts,
             "ruled_out": sorted(ruled_out(counts)),
@@ -196,8 +198,8 @@ def _summarize_anomalies(counts: Mapping[str, int]) -> str:
     return f" ({', '.join(counts)} found, which rules out {', '.join(sorted(models))})" if models else ""
 
 
-def _undecided_reason(promised: str, kind: str) -> str:
-    return f"{kind} was found, and {promised} forbids only some such cycles, which are not distinguished"
+def _undecided_reason(expected: str, kind: str) -> str:
+    return f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
 
 
 def _search_limit_reason(kinds: Sequence[str]) -> str:

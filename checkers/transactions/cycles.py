@@ -32,7 +32,7 @@ import numpy as np
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.transactions import loops
-from raftstorm.checkers.transactions.findings import MOST_TOLD
+from raftstorm.checkers.transactions.findings import MAX_DESCRIBED
 from raftstorm.checkers.transactions.graph import (
     ANY_RW,
     PROCESS_ORDER,
@@ -53,7 +53,7 @@ from raftstorm.checkers.transactions.graph import (
     add_process_order,
     add_realtime_order,
     components,
-    in_circles,
+    in_cycles,
 )
 from raftstorm.checkers.transactions.isolation_levels import FORMS, PROCESS, REALTIME, implied
 from raftstorm.checkers.transactions.table import Bools, Integers, Table
@@ -65,21 +65,21 @@ SEEN: Final = WR | WW_OF_UNKNOWN
 _RWS: Final = RW | RW_BY_READS
 RWS: Final = {"": _RWS, PROCESS: _RWS | RW_BY_PROCESS, REALTIME: _RWS | RW_BY_PROCESS | RW_BY_REALTIME}
 WWS: Final = {"": WW_BY_READS, PROCESS: WW_BY_READS | WW_BY_PROCESS, REALTIME: WW_BY_ANY}
-OF_FORM: Final = {
+SUFFIX_RELATIONS: Final = {
     PROCESS: PROCESS_ORDER | RW_BY_PROCESS | WW_BY_PROCESS,
     REALTIME: REALTIME_ORDER | RW_BY_REALTIME | WW_BY_REALTIME,
 }
 """A cycle has the suffix if it contains one of these relations."""
 LONG: Final = 3_000
 """The number of edges above which the compiled loops are faster."""
-PATIENCE: Final = 20_000_000
+MAX_EDGES: Final = 20_000_000
 """The maximum number of edges examined by one search, or by all G-single searches together."""
-MOST_PARTS: Final = 2_000
+MAX_COMPONENTS: Final = 2_000
 """The maximum number of components searched for a G-single."""
 
 
 @dataclass(frozen=True)
-class Circle:
+class Cycle:
     """A cycle in which relations[i] leads from txns[i] to the next transaction."""
 
     txns: Sequence[int]
@@ -87,15 +87,15 @@ class Circle:
 
 
 @dataclass
-class Circles:
-    """The cycles found. `count` counts components per kind; `unsure` lists kinds whose search was incomplete."""
+class Cycles:
+    """The cycles found. `count` counts components per kind; `incomplete` lists kinds whose search was incomplete."""
 
     count: dict[str, int] = field(default_factory=dict)
-    told: dict[str, list[Circle]] = field(default_factory=dict)
-    unsure: set[str] = field(default_factory=set)
+    examples: dict[str, list[Cycle]] = field(default_factory=dict)
+    incomplete: set[str] = field(default_factory=set)
 
 
-def find(edges: Edges, table: Table, happened: Bools, budget: Budget) -> Circles:
+def find(edges: Edges, table: Table, happened: Bools, budget: Budget) -> Cycles:
     """Finds cycles, given the dependencies between the committed transactions."""
     txns, members = table.size, np.flatnonzero(happened)
     sources, targets, relations = edges.done()
@@ -104,9 +104,9 @@ def find(edges: Edges, table: Table, happened: Bools, budget: Budget) -> Circles
     more_sources, more_targets, _ = whole.done()
     budget.spend()
     labels = components(whole.nodes, np.concatenate([sources, more_sources]), np.concatenate([targets, more_targets]))
-    members = np.flatnonzero(in_circles(labels, txns))
+    members = np.flatnonzero(in_cycles(labels, txns))
     if not len(members):
-        return Circles()
+        return Cycles()
     budget.spend()
     return _search(_cyclic_subgraph(edges.nodes, (sources, targets, relations), labels, table, members), budget)
 
@@ -130,16 +130,16 @@ def _cyclic_subgraph(
     return Graph.of(found, table.size)
 
 
-def _search(graph: Graph, budget: Budget) -> Circles:
-    found, search = Circles(), _Search(graph)
+def _search(graph: Graph, budget: Budget) -> Cycles:
+    found, search = Cycles(), _Search(graph)
     examples: list[tuple[str, int]] = []
     for form in FORMS:
-        if form and not (graph.relations & OF_FORM[form]).any():
+        if form and not (graph.relations & SUFFIX_RELATIONS[form]).any():
             continue
         for kind in KINDS:
             if budget.seconds_left() <= 0:
                 # Keep the cycles found so far, and mark the remaining kinds as undecided.
-                found.unsure.add(f"{kind}{form}")
+                found.incomplete.add(f"{kind}{form}")
                 continue
             cycles, representatives, complete = search.kind(kind, form, examples)
             # If an earlier search was incomplete, this one may find a more severe kind.
@@ -147,9 +147,9 @@ def _search(graph: Graph, budget: Budget) -> Circles:
             examples += [(name, place) for place in representatives]
             if representatives:
                 found.count[name] = len(representatives)
-                found.told[name] = cycles
+                found.examples[name] = cycles
             if not complete:
-                found.unsure.add(f"{kind}{form}")
+                found.incomplete.add(f"{kind}{form}")
     return found
 
 
@@ -164,7 +164,7 @@ class _Search:
         self._flat = np.zeros(graph.nodes, np.int64)
         self._stamp = 0
 
-    def kind(self, kind: str, form: str, examples: Sequence[tuple[str, int]]) -> tuple[list[Circle], list[int], bool]:
+    def kind(self, kind: str, form: str, examples: Sequence[tuple[str, int]]) -> tuple[list[Cycle], list[int], bool]:
         """Returns example cycles, one transaction per affected component, and whether the search was complete."""
         graph, order = self._graph, ORDERS[form]
         path = {"G0": WW, "G1c": WW | SEEN}.get(kind, WW | SEEN | WWS[form]) | order
@@ -199,7 +199,7 @@ class _Search:
         starts = np.flatnonzero(usable)
         return starts[~np.isin(plain[graph.sources[starts]], done)]
 
-    def _singles(self, path: int, plain: Integers, starts: Integers) -> tuple[list[Circle], list[int], bool]:
+    def _singles(self, path: int, plain: Integers, starts: Integers) -> tuple[list[Cycle], list[int], bool]:
         """Finds rw edges, and inferred ww edges, that a path of the relations in `path` closes into a cycle."""
         graph = self._graph
         inner = graph.components(path)
@@ -209,14 +209,14 @@ class _Search:
         starts = starts[np.argsort(graph.relations[starts] & ANY_RW == 0, kind="stable")]
         parts = plain[graph.sources[starts]]
         labels = np.repeat(plain, 2)
-        cycles: list[Circle] = []
-        chosen, edge_budget, complete = np.unique(parts), PATIENCE, True
-        for part in chosen[:MOST_PARTS].tolist():
+        cycles: list[Cycle] = []
+        chosen, edge_budget, complete = np.unique(parts), MAX_EDGES, True
+        for part in chosen[:MAX_COMPONENTS].tolist():
             cycle, edge_budget = self._shortest(starts[parts == part], path, labels, level, False, edge_budget)
             cycles += [cycle] if cycle else []
             complete &= cycle is not None or edge_budget > 0
         cycles.sort(key=lambda cycle: len(cycle.txns))
-        return cycles[:MOST_TOLD], [cycle.txns[0] for cycle in cycles], complete and len(chosen) <= MOST_PARTS
+        return cycles[:MAX_DESCRIBED], [cycle.txns[0] for cycle in cycles], complete and len(chosen) <= MAX_COMPONENTS
 
     def _shortest(
         self,
@@ -225,15 +225,15 @@ class _Search:
         labels: Integers,
         level: Integers,
         alternate: bool,
-        edge_budget: int = PATIENCE,
-    ) -> tuple[Circle | None, int]:
+        edge_budget: int = MAX_EDGES,
+    ) -> tuple[Cycle | None, int]:
         """Returns the shortest cycle through any start edge, and the remaining edge budget."""
         chosen, closing, relation, left = self._nearest(starts, mask, labels, level, alternate, edge_budget)
         if chosen < 0:
             return None, left
         # Repeat the search from the chosen edge, because later searches overwrote its parent pointers.
         again = starts[chosen : chosen + 1]
-        _, closing, relation, _ = self._nearest(again, mask, labels, level, alternate, PATIENCE)
+        _, closing, relation, _ = self._nearest(again, mask, labels, level, alternate, MAX_EDGES)
         return self._trace_cycle(int(self._graph.sources[again[0]]), closing, relation), left
 
     def _nearest(
@@ -267,20 +267,20 @@ class _Search:
         self._stamp += len(starts)
         return result
 
-    def _trace_cycle(self, source: int, closing: int, relation: int) -> Circle:
+    def _trace_cycle(self, source: int, closing: int, relation: int) -> Cycle:
         txns, relations, state = [], [], closing
         while state != 2 * source:
             if state >> 1 < self._graph.txns:
                 txns.append(int(state >> 1))
                 relations.append(int(relation))
             relation, state = self._entered[state], self._parent[state]
-        return Circle([source, *reversed(txns)], [int(relation), *reversed(relations)])
+        return Cycle([source, *reversed(txns)], [int(relation), *reversed(relations)])
 
 
 def _smallest_components(parts: Integers) -> list[int]:
     """Selects the components with the fewest start edges, up to the number that will be described."""
     names, counts = np.unique(parts, return_counts=True)
-    chosen: list[int] = names[np.argsort(counts, kind="stable")][:MOST_TOLD].tolist()
+    chosen: list[int] = names[np.argsort(counts, kind="stable")][:MAX_DESCRIBED].tolist()
     return chosen
 
 
@@ -314,7 +314,7 @@ def _levels(graph: Graph, mask: int, labels: Integers) -> Integers:
     return levels(offsets, targets[order], np.bincount(targets, minlength=count).astype(np.int64))[labels]
 
 
-def classify(cycle: Circle) -> str:
+def classify(cycle: Cycle) -> str:
     """Names a cycle according to the table in the module docstring."""
     rws = [bool(relation & ANY_RW) for relation in cycle.relations]
     kinds = set(cycle.relations)
@@ -325,7 +325,7 @@ def classify(cycle: Circle) -> str:
         base = "G-single"
     else:
         base = "G1c" if kinds & {WR, WW_OF_UNKNOWN} else "G0"
-    forms = (form for form in (REALTIME, PROCESS) if any(kind & OF_FORM[form] for kind in kinds))
+    forms = (form for form in (REALTIME, PROCESS) if any(kind & SUFFIX_RELATIONS[form] for kind in kinds))
     return base + next(forms, "")
 
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.transactions import transaction_text as words
-from raftstorm.checkers.transactions.cycles import Circle, classify
+from raftstorm.checkers.transactions import transaction_text as fmt
+from raftstorm.checkers.transactions.cycles import Cycle, classify
 from raftstorm.checkers.transactions.findings import nodes
 from raftstorm.checkers.transactions.graph import NAMES, PROCESS_ORDER, REALTIME_ORDER
 from raftstorm.checkers.transactions.table import Table
@@ -25,15 +25,15 @@ class Reason:
     shown_by: Sequence[int] = ()
 
 
-Because: TypeAlias = Callable[[int, int, int], Reason]
+EdgeExplainer: TypeAlias = Callable[[int, int, int], Reason]
 """A function that explains the edge (before, after, relation)."""
 
 
-def explain(cycle: Circle, table: Table, because: Because) -> Anomaly:
+def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
     """Describes a cycle. Its transactions are named T1, T2, ... from the earliest, followed by supporting ones."""
     cycle = _rotate(cycle)
     ends = list(zip(cycle.txns, [*cycle.txns[1:], cycle.txns[0]], cycle.relations, strict=True))
-    reasons = [_reason(table, because, *edge) for edge in ends]
+    reasons = [_reason(table, explain_edge, *edge) for edge in ends]
     shown_by = [txn for reason in reasons for txn in reason.shown_by]
     names = {txn: f"T{number}" for number, txn in enumerate(dict.fromkeys([*cycle.txns, *shown_by]), 1)}
     operations = [table.operations[txn] for txn in names]
@@ -43,7 +43,7 @@ def explain(cycle: Circle, table: Table, because: Because) -> Anomaly:
     reasoning = "; ".join(edge["text"] for edge in edges)
     return Anomaly(
         kind=classify(cycle),
-        text=f"{reasoning}: T1 would come before itself. {words.cast(operations)}",
+        text=f"{reasoning}: T1 would come before itself. {fmt.legend(operations)}",
         operations=sorted(operation.invoked for operation in operations),
         key=keys.pop() if len(keys) == 1 else None,
         details={
@@ -54,23 +54,23 @@ def explain(cycle: Circle, table: Table, because: Because) -> Anomaly:
     )
 
 
-def _rotate(cycle: Circle) -> Circle:
+def _rotate(cycle: Cycle) -> Cycle:
     """Rotates a cycle to start at its earliest transaction."""
     at = cycle.txns.index(min(cycle.txns))
-    return Circle([*cycle.txns[at:], *cycle.txns[:at]], [*cycle.relations[at:], *cycle.relations[:at]])
+    return Cycle([*cycle.txns[at:], *cycle.txns[:at]], [*cycle.relations[at:], *cycle.relations[:at]])
 
 
-def _reason(table: Table, because: Because, before: int, after: int, relation: int) -> Reason:
+def _reason(table: Table, explain_edge: EdgeExplainer, before: int, after: int, relation: int) -> Reason:
     one, other = table.operations[before], table.operations[after]
     if relation == PROCESS_ORDER:
         return Reason(None, f"process {one.process} completed {A} before it began {B}")
     if relation == REALTIME_ORDER:
         return Reason(None, f"{A} had returned {_at(one, returned=True)} before {B} was invoked {_at(other)}")
-    return because(before, after, relation)
+    return explain_edge(before, after, relation)
 
 
 def _edge(names: dict[int, str], before: int, after: int, relation: int, reason: Reason) -> dict[str, Any]:
-    text = words.named(reason.text, [names[txn] for txn in (before, after, *reason.shown_by)])
+    text = fmt.substitute_names(reason.text, [names[txn] for txn in (before, after, *reason.shown_by)])
     return {"from": names[before], "to": names[after], "type": NAMES[relation], "key": reason.key, "text": text}
 
 

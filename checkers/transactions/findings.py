@@ -8,11 +8,11 @@ from itertools import islice
 from typing import Any, Final
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.transactions import transaction_text as words
+from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.table import Table
 from raftstorm.checkers.verdict import Anomaly
 
-MOST_TOLD: Final = 8
+MAX_DESCRIBED: Final = 8
 """The maximum number of anomalies described per kind."""
 
 
@@ -20,22 +20,22 @@ MOST_TOLD: Final = 8
 class Finding:
     kind: str
     count: int
-    told: Sequence[Anomaly]
+    examples: Sequence[Anomaly]
 
 
 def finding(kind: str, count: int, examples: Iterable[Anomaly]) -> list[Finding]:
     """Returns a list with one Finding, or an empty list if the count is 0. Examples are consumed lazily."""
-    return [Finding(kind, count, list(islice(examples, MOST_TOLD)))] if count else []
+    return [Finding(kind, count, list(islice(examples, MAX_DESCRIBED)))] if count else []
 
 
-def tell(table: Table, kind: str, txns: Iterable[int], text: str, key: Any = None) -> Anomaly:
+def build_anomaly(table: Table, kind: str, txns: Iterable[int], text: str, key: Any = None) -> Anomaly:
     """Builds an anomaly whose `text` refers to the given transactions as T1, T2, and so on."""
     operations = [table.operations[txn] for txn in txns]
     return Anomaly(
         kind=kind,
-        text=f"{text}. {words.cast(operations)}",
+        text=f"{text}. {fmt.legend(operations)}",
         operations=sorted(operation.invoked for operation in operations),
-        key=None if key is None else words.name(key),
+        key=None if key is None else fmt.name(key),
         details={"nodes": nodes(operations)},
     )
 
@@ -47,7 +47,7 @@ def nodes(operations: Sequence[Operation]) -> list[dict[str, Any]]:
             "name": f"T{number}",
             "operation": operation.invoked,
             "process": operation.process,
-            "steps": words.steps(operation),
+            "steps": fmt.steps(operation),
         }
         for number, operation in enumerate(operations, 1)
     ]

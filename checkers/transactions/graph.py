@@ -58,9 +58,9 @@ NAMES: Final = {
     WW_BY_READS: "ww",
     WW_OF_UNKNOWN: "ww",
 }
-_FEW: Final = 4
+_AUXILIARY_FACTOR: Final = 4
 """An auxiliary node is used if it reduces the number of edges by more than this factor."""
-_MUTUAL: Final = 8
+_MAX_EXPLICIT: Final = 8
 
 
 @dataclass
@@ -88,7 +88,7 @@ class Edges:
             return
         size = int(max(a_group.max(), b_group.max())) + 1
         a_count, b_count = np.bincount(a_group, minlength=size), np.bincount(b_group, minlength=size)
-        many = a_count * b_count > _FEW * (a_count + b_count)
+        many = a_count * b_count > _AUXILIARY_FACTOR * (a_count + b_count)
         self.add(*_pairs(a_group, a, b_group, b, ~many), relation)
         if many.any():
             self._through_nodes(a_group, a, b_group, b, many, relation)
@@ -104,7 +104,7 @@ class Edges:
         self.add(a[enter], node[a_group[enter]], relation)
         self.add(node[b_group[leave]], b[leave], relation)
         apart = np.flatnonzero(many[a_group] & both)
-        apart = apart[_rank(a_group[apart]) < _MUTUAL]
+        apart = apart[_rank(a_group[apart]) < _MAX_EXPLICIT]
         self.add(*_pairs(a_group[apart], a[apart], b_group, b, many), relation)
 
     def done(self) -> tuple[Integers, Integers, Relations]:
@@ -131,10 +131,10 @@ def _pairs(a_group: Integers, a: Integers, b_group: Integers, b: Integers, group
     selected = np.flatnonzero(groups[a_group])
     begins = np.searchsorted(b_group[order], a_group[selected])
     counts = np.searchsorted(b_group[order], a_group[selected], side="right") - begins
-    return np.repeat(a[selected], counts), b[order[spread(begins, counts)]]
+    return np.repeat(a[selected], counts), b[order[concatenate_ranges(begins, counts)]]
 
 
-def spread(begins: Integers, counts: Integers) -> Integers:
+def concatenate_ranges(begins: Integers, counts: Integers) -> Integers:
     """Concatenates the ranges from begins[i] to begins[i] + counts[i]."""
     ends = np.cumsum(counts)
     total = int(ends[-1]) if len(ends) else 0
@@ -214,7 +214,7 @@ def components(nodes: int, sources: Integers, targets: Integers) -> Integers:
     return labels
 
 
-def in_circles(labels: Integers, txns: int) -> Bools:
+def in_cycles(labels: Integers, txns: int) -> Bools:
     """Marks the transactions that share a component with another transaction."""
     counts: Integers = np.bincount(labels[:txns], minlength=int(labels.max(initial=0)) + 1)
     shared: Bools = counts[labels[:txns]] > 1

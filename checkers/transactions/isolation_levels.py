@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Final
 
-STRONGER: Final[Mapping[str, tuple[str, ...]]] = {
+WEAKER_LEVELS: Final[Mapping[str, tuple[str, ...]]] = {
     "read-uncommitted": (),
     "read-committed": ("read-uncommitted",),
     "monotonic-view": ("read-committed",),
@@ -171,8 +171,8 @@ def canonical_model(name: str) -> str:
     """Resolves an alias of an isolation level. Raises ValueError for an unknown name."""
     name = name.removeprefix(":")  # Elle writes levels as Clojure keywords
     model = ALIASES.get(name, name)
-    if model not in STRONGER:
-        raise ValueError(f"{name!r} is not a known consistency model; choose from: {', '.join(sorted(STRONGER))}")
+    if model not in WEAKER_LEVELS:
+        raise ValueError(f"{name!r} is not a known consistency model; choose from: {', '.join(sorted(WEAKER_LEVELS))}")
     return model
 
 
@@ -185,21 +185,21 @@ def implied(anomaly: str) -> frozenset[str]:
 def ruled_out(anomalies: Iterable[str]) -> set[str]:
     """Returns the levels that forbid any of the anomalies."""
     found = _reach(anomalies, IMPLIES)
-    return {model for model in STRONGER if found & forbidden(model)}
+    return {model for model in WEAKER_LEVELS if found & forbidden(model)}
 
 
 @cache
 def forbidden(model: str) -> frozenset[str]:
     """Returns the anomalies forbidden by a level or by any weaker one."""
-    return frozenset(anomaly for each in _reach([model], STRONGER) for anomaly in FORBIDS.get(each, ()))
+    return frozenset(anomaly for each in _reach([model], WEAKER_LEVELS) for anomaly in FORBIDS.get(each, ()))
 
 
 def implies(model: str, other: str) -> bool:
     """Returns True if every history that satisfies `model` also satisfies `other`."""
-    return other in _reach([model], STRONGER)
+    return other in _reach([model], WEAKER_LEVELS)
 
 
-def left_open(model: str, anomalies: Iterable[str]) -> list[str]:
+def partly_forbidden(model: str, anomalies: Iterable[str]) -> list[str]:
     """Returns the anomalies that the level forbids only in some cases."""
     return sorted(set(anomalies) & set(FORBIDS_SOME.get(model, ())))
 
@@ -207,18 +207,18 @@ def left_open(model: str, anomalies: Iterable[str]) -> list[str]:
 def strongest(models: Iterable[str]) -> set[str]:
     """Returns the levels that no other given level implies."""
     kept = set(models)
-    return kept - {weaker for model in kept for weaker in _reach(STRONGER[model], STRONGER)}
+    return kept - {weaker for model in kept for weaker in _reach(WEAKER_LEVELS[model], WEAKER_LEVELS)}
 
 
 def weakest(models: Iterable[str]) -> set[str]:
     """Returns the levels that imply no other given level."""
     kept = set(models)
-    return {model for model in kept if not kept & _reach(STRONGER[model], STRONGER)}
+    return {model for model in kept if not kept & _reach(WEAKER_LEVELS[model], WEAKER_LEVELS)}
 
 
 def not_ruled_out(anomalies: Iterable[str]) -> set[str]:
     """Returns the strongest levels that allow all the anomalies."""
-    return strongest(set(STRONGER) - ruled_out(anomalies))
+    return strongest(set(WEAKER_LEVELS) - ruled_out(anomalies))
 
 
 def _reach(begin: Iterable[str], table: Mapping[str, tuple[str, ...]]) -> set[str]:

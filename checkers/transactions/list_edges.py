@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from raftstorm.checkers.transactions import transaction_text as words
+from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.explain import Reason
 from raftstorm.checkers.transactions.graph import RW, WR, WW, WW_OF_UNKNOWN, Edges
 from raftstorm.checkers.transactions.lists import Lists
@@ -63,7 +63,7 @@ def _add_late(edges: Edges, lists: Lists) -> None:
     _add_written(edges, lists, order[at[after]], late[after])
 
 
-def because(lists: Lists, before: int, after: int, relation: int) -> Reason:
+def explain_edge(lists: Lists, before: int, after: int, relation: int) -> Reason:
     """Explains why transaction `before` (A in the text) precedes `after` (B)."""
     if relation in (WW, WW_OF_UNKNOWN):
         return _explain_ww(lists, before, after)
@@ -79,12 +79,14 @@ def _explain_ww(lists: Lists, before: int, after: int) -> Reason:
         if at and table.txn[earlier] == before and table.key[earlier] == table.key[order[at]]:
             (key, old), (_, new) = _format_write(lists, earlier), _format_write(lists, order[at])
             read = lists.reader_of(order[at])
-            text = f"{A} appended {old} to {key} before {B} appended {new}: {C} read {words.seen(lists.shown(read))}"
+            text = (
+                f"{A} appended {old} to {key} before {B} appended {new}: {C} read {fmt.read_result(lists.shown(read))}"
+            )
             return Reason(key, text, [int(lists.txn[read])])
     late = next(step for step in _late_of(lists, after) if _last(lists, step) == before)
     key, value = _format_write(lists, late)
     read = int(lists.longest[table.key[late]])
-    shown = words.seen(lists.shown(read))
+    shown = fmt.read_result(lists.shown(read))
     return Reason(
         key,
         f"{B} appended {value} to {key} after what {A} appended: {C} read {shown}, without the {value}",
@@ -108,7 +110,7 @@ def _explain_wr(lists: Lists, before: int, after: int) -> Reason:
     reads = np.flatnonzero((lists.txn == after) & (lists.last_writer >= 0))
     read = next(read for read in reads.tolist() if table.txn[lists.last_writer[read]] == before)
     key, value = _format_write(lists, lists.last_writer[read])
-    return Reason(key, f"{A} appended {value} to {key}, which {B} read as {words.seen(lists.shown(read))}")
+    return Reason(key, f"{A} appended {value} to {key}, which {B} read as {fmt.read_result(lists.shown(read))}")
 
 
 def _explain_rw(lists: Lists, before: int, after: int) -> Reason:
@@ -119,11 +121,11 @@ def _explain_rw(lists: Lists, before: int, after: int) -> Reason:
         step = following if following >= 0 else late.get(int(lists.key[read]), NOWHERE)
         if step >= 0 and table.txn[step] == after:
             key, value = _format_write(lists, step)
-            shown = words.seen(lists.shown(read))
+            shown = fmt.read_result(lists.shown(read))
             return Reason(key, f"{A} read {key} as {shown}, without the {value} that {B} appended")
     raise AssertionError("no read justifies this rw edge")
 
 
 def _format_write(lists: Lists, step: int) -> tuple[str, str]:
     _, key, element = lists.table.steps[step]
-    return words.name(key), words.value(element)
+    return fmt.name(key), fmt.value(element)

@@ -21,8 +21,8 @@ from itertools import chain
 
 import numpy as np
 
-from raftstorm.checkers.transactions import transaction_text as words
-from raftstorm.checkers.transactions.findings import Finding, finding, tell
+from raftstorm.checkers.transactions import transaction_text as fmt
+from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding
 from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_lists
 from raftstorm.checkers.transactions.lists import Lists
 from raftstorm.checkers.transactions.table import FAIL, INFO, NOWHERE, OK, Bools, Integers
@@ -30,12 +30,12 @@ from raftstorm.checkers.verdict import Anomaly
 
 
 def find(lists: Lists) -> list[Finding]:
-    repeated = lists.told_read[lists.repeated]
-    garbage = np.flatnonzero(lists.told_writer < 0)
+    repeated = lists.element_read[lists.repeated]
+    garbage = np.flatnonzero(lists.element_writer < 0)
     return [
         *_unexpected_elements("duplicate-elements", lists, repeated, lists.repeated, "shows {element} twice"),
         *_unexpected_elements(
-            "garbage-read", lists, lists.told_read[garbage], garbage, "shows {element}, which was never appended"
+            "garbage-read", lists, lists.element_read[garbage], garbage, "shows {element}, which was never appended"
         ),
         *_incompatible(lists),
         *_aborted(lists),
@@ -51,10 +51,10 @@ def _unexpected_elements(kind: str, lists: Lists, reads: Integers, positions: In
 
     def examples() -> Iterator[Anomaly]:
         for read, at in zip(reads.tolist(), positions.tolist(), strict=True):
-            element = words.value(lists.shown(read)[lists.told_place[at]])
+            element = fmt.value(lists.shown(read)[lists.element_position[at]])
             problem = what.replace("{element}", element)
-            text = f"T1 read {_key(lists, read)} as {words.seen(lists.shown(read))}, which {problem}"
-            yield tell(lists.table, kind, [lists.txn[read]], text, _raw_key(lists, read))
+            text = f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, which {problem}"
+            yield build_anomaly(lists.table, kind, [lists.txn[read]], text, _raw_key(lists, read))
 
     return finding(kind, len(reads), examples())
 
@@ -67,10 +67,10 @@ def _incompatible(lists: Lists) -> list[Finding]:
             other = int(lists.longest[lists.key[read]])
             txns = list(dict.fromkeys([int(lists.txn[read]), int(lists.txn[other])]))
             text = (
-                f"T1 read {_key(lists, read)} as {words.seen(lists.shown(read))}, and T{len(txns)} as "
-                f"{words.seen(lists.shown(other))}: neither is a prefix of the other"
+                f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, and T{len(txns)} as "
+                f"{fmt.read_result(lists.shown(other))}: neither is a prefix of the other"
             )
-            yield tell(lists.table, "incompatible-order", txns, text, _raw_key(lists, read))
+            yield build_anomaly(lists.table, "incompatible-order", txns, text, _raw_key(lists, read))
 
     reordered = _reordered_appends(lists)
     anomalies = chain(examples(), (_describe_reordering(lists, *pair) for pair in reordered))
@@ -90,24 +90,24 @@ def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
 def _describe_reordering(lists: Lists, first: int, second: int) -> Anomaly:
     table, read = lists.table, lists.reader_of(second)
     txns = list(dict.fromkeys([int(table.txn[first]), int(lists.txn[read])]))
-    earlier, later = (words.value(table.steps[step][2]) for step in (first, second))
+    earlier, later = (fmt.value(table.steps[step][2]) for step in (first, second))
     text = (
         f"T1 appended {earlier} and then {later} to {_key(lists, read)}, but T{len(txns)} read "
-        f"{words.seen(lists.shown(read))}, in which {earlier} does not precede {later}"
+        f"{fmt.read_result(lists.shown(read))}, in which {earlier} does not precede {later}"
     )
-    return tell(table, "incompatible-order", txns, text, _raw_key(lists, read))
+    return build_anomaly(table, "incompatible-order", txns, text, _raw_key(lists, read))
 
 
 def _aborted(lists: Lists) -> list[Finding]:
     """Reports every read that contains an element of a failed transaction."""
     table = lists.table
-    failed = np.flatnonzero((lists.told_writer >= 0) & (table.outcome[table.txn[lists.told_writer]] == FAIL))
-    spine = failed[lists.told_read[failed] == lists.longest[lists.key[lists.told_read[failed]]]]
+    failed = np.flatnonzero((lists.element_writer >= 0) & (table.outcome[table.txn[lists.element_writer]] == FAIL))
+    spine = failed[lists.element_read[failed] == lists.longest[lists.key[lists.element_read[failed]]]]
     first = np.full(len(table.keys), len(lists.elements))
-    np.minimum.at(first, lists.key[lists.told_read[spine]], lists.told_place[spine])
+    np.minimum.at(first, lists.key[lists.element_read[spine]], lists.element_position[spine])
     # A read shows the failed element if it is long enough and agrees so far.
     shows = (lists.length > first[lists.key]) & (lists.common > first[lists.key])
-    shows[lists.told_read[failed]] = True
+    shows[lists.element_read[failed]] = True
     reads = np.flatnonzero(shows)
 
     def examples() -> Iterator[Anomaly]:
@@ -115,10 +115,10 @@ def _aborted(lists: Lists) -> list[Finding]:
             writer, element = _failed_element(lists, read)
             key = _key(lists, read)
             text = (
-                f"T1 read {key} as {words.seen(lists.shown(read))}; {element} in it was appended by T2, which "
+                f"T1 read {key} as {fmt.read_result(lists.shown(read))}; {element} in it was appended by T2, which "
                 "was aborted"
             )
-            yield tell(table, "G1a", [int(lists.txn[read]), writer], text, _raw_key(lists, read))
+            yield build_anomaly(table, "G1a", [int(lists.txn[read]), writer], text, _raw_key(lists, read))
 
     return finding("G1a", len(reads), examples())
 
@@ -128,7 +128,7 @@ def _failed_element(lists: Lists, read: int) -> tuple[int, str]:
     writers = lists.writers.find(np.full(count, lists.key[read]), lists.elements[begin : begin + count])
     table = lists.table
     at = next(at for at, step in enumerate(writers.tolist()) if step >= 0 and table.outcome[table.txn[step]] == FAIL)
-    return int(table.txn[writers[at]]), words.value(lists.shown(read)[at])
+    return int(table.txn[writers[at]]), fmt.value(lists.shown(read)[at])
 
 
 def _intermediate(lists: Lists) -> list[Finding]:
@@ -142,10 +142,10 @@ def _intermediate(lists: Lists) -> list[Finding]:
         for read in reads.tolist():
             step = int(lists.last_writer[read])
             text = (
-                f"T1 read {_key(lists, read)} as {words.seen(lists.shown(read))}, up to the "
-                f"{words.value(table.steps[step][2])} that T2 appended before it appended more"
+                f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, up to the "
+                f"{fmt.value(table.steps[step][2])} that T2 appended before it appended more"
             )
-            yield tell(table, "G1b", [int(lists.txn[read]), int(table.txn[step])], text, _raw_key(lists, read))
+            yield build_anomaly(table, "G1b", [int(lists.txn[read]), int(table.txn[step])], text, _raw_key(lists, read))
 
     return finding("G1b", len(reads), examples())
 
@@ -165,12 +165,12 @@ def _dirty_updates(lists: Lists) -> list[Finding]:
         for at in pairs.tolist():
             before, after = int(steps[at]), int(steps[at + 1])
             key = table.keys[table.key[before]]
-            first, second = (words.value(table.steps[step][2]) for step in (before, after))
+            first, second = (fmt.value(table.steps[step][2]) for step in (before, after))
             text = (
-                f"T2 appended {second} to {words.name(key)} after the {first} of T1, which was aborted: "
+                f"T2 appended {second} to {fmt.name(key)} after the {first} of T1, which was aborted: "
                 "a committed write depends on an aborted one"
             )
-            yield tell(table, "dirty-update", [int(table.txn[before]), int(table.txn[after])], text, key)
+            yield build_anomaly(table, "dirty-update", [int(table.txn[before]), int(table.txn[after])], text, key)
 
     return finding("dirty-update", len(pairs), examples())
 
@@ -183,14 +183,14 @@ def _internal_anomalies(lists: Lists) -> list[Finding]:
         steps = table.operations[txn].value
         if (wrong := internal_of_lists(steps)) is not None:
             _, key, shown = steps[wrong[0]]
-            text = f"T1 read {words.name(key)} as {words.seen(shown or [])}, after its own "
+            text = f"T1 read {fmt.name(key)} as {fmt.read_result(shown or [])}, after its own "
             text += f"steps had made it {wrong[1]}"
-            internal.append(tell(table, "internal", [txn], text, key))
+            internal.append(build_anomaly(table, "internal", [txn], text, key))
         if (early := future_read(steps)) is not None:
             (_, key, shown), (_, _, element) = steps[early[0]], steps[early[1]]
-            text = f"T1 read {words.name(key)} as {words.seen(shown)}, before it appended "
-            text += f"{words.value(element)} itself"
-            future.append(tell(table, "future-read", [txn], text, key))
+            text = f"T1 read {fmt.name(key)} as {fmt.read_result(shown)}, before it appended "
+            text += f"{fmt.value(element)} itself"
+            future.append(build_anomaly(table, "future-read", [txn], text, key))
     return [*finding("internal", len(internal), internal), *finding("future-read", len(future), future)]
 
 
@@ -257,8 +257,10 @@ def _lost_updates(lists: Lists) -> list[Finding]:
         for at in pairs.tolist():
             one, other = int(order[at]), int(order[at + 1])
             key = _key(lists, one)
-            text = f"T1 and T2 both read {key} as {words.seen(lists.shown(one))}, and both appended to it"
-            yield tell(table, "lost-update", [int(lists.txn[one]), int(lists.txn[other])], text, _raw_key(lists, one))
+            text = f"T1 and T2 both read {key} as {fmt.read_result(lists.shown(one))}, and both appended to it"
+            yield build_anomaly(
+                table, "lost-update", [int(lists.txn[one]), int(lists.txn[other])], text, _raw_key(lists, one)
+            )
 
     return finding("lost-update", len(pairs), examples())
 
@@ -268,4 +270,4 @@ def _raw_key(lists: Lists, read: int) -> object:
 
 
 def _key(lists: Lists, read: int) -> str:
-    return words.name(_raw_key(lists, read))
+    return fmt.name(_raw_key(lists, read))

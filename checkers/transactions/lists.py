@@ -39,14 +39,14 @@ class Lists(Reads):
         super().__init__(table)
         shown = [table.steps[at][2] or () for at in self.reads.tolist()]
         if not set(map(type, shown)) <= {list, tuple}:
-            self._refuse()
+            self._reject_non_lists()
         self.length = np.fromiter(map(len, shown), np.int64, len(shown))
         self.start = np.cumsum(self.length) - self.length
         appended = [table.steps[at][2] for at in table.write_steps.tolist()]
         named, self.elements = number_values(appended, list(chain.from_iterable(shown)))
         self.writers = Writers(table, named)
 
-    def _refuse(self) -> None:
+    def _reject_non_lists(self) -> None:
         for at in self.reads.tolist():
             shown = self.table.steps[at][2]
             if not isinstance(shown, list | tuple | None):
@@ -77,35 +77,35 @@ class Lists(Reads):
         return agrees
 
     @cached_property
-    def told_by(self) -> Integers:
+    def covering_reads(self) -> Integers:
         """The reads that together contain every observed element: the spines, and the reads that diverge from them."""
         return np.concatenate([self.longest[self.longest >= 0], np.flatnonzero(~self.agrees)])
 
     @cached_property
     def _covered_elements(self) -> tuple[Integers, Integers, Integers]:
         """The read, list position and append step of each element in the covering reads."""
-        count = self.length[self.told_by]
-        read = np.repeat(self.told_by, count)
+        count = self.length[self.covering_reads]
+        read = np.repeat(self.covering_reads, count)
         position = np.arange(len(read)) - np.repeat(np.cumsum(count) - count, count)
         return read, position, self.writers.find(self.key[read], self.elements[self.start[read] + position])
 
     @property
-    def told_read(self) -> Integers:
+    def element_read(self) -> Integers:
         return self._covered_elements[0]
 
     @property
-    def told_place(self) -> Integers:
+    def element_position(self) -> Integers:
         return self._covered_elements[1]
 
     @property
-    def told_writer(self) -> Integers:
+    def element_writer(self) -> Integers:
         return self._covered_elements[2]
 
     @cached_property
     def observed(self) -> Bools:
         """Marks the appends that appear in some read."""
         observed = np.zeros(len(self.table.txn), bool)
-        observed[self.told_writer[self.told_writer >= 0]] = True
+        observed[self.element_writer[self.element_writer >= 0]] = True
         return observed
 
     @cached_property
@@ -119,10 +119,10 @@ class Lists(Reads):
     @cached_property
     def repeated(self) -> Integers:
         """The indexes of the elements that duplicate an earlier element of the same read."""
-        known = np.flatnonzero(self.told_writer >= 0)
-        order = known[np.lexsort((self.told_writer[known], self.told_read[known]))]
-        again = (self.told_writer[order[1:]] == self.told_writer[order[:-1]]) & (
-            self.told_read[order[1:]] == self.told_read[order[:-1]]
+        known = np.flatnonzero(self.element_writer >= 0)
+        order = known[np.lexsort((self.element_writer[known], self.element_read[known]))]
+        again = (self.element_writer[order[1:]] == self.element_writer[order[:-1]]) & (
+            self.element_read[order[1:]] == self.element_read[order[:-1]]
         )
         repeated: Integers = order[1:][again]
         return repeated
@@ -135,7 +135,7 @@ class Lists(Reads):
         trusted[read] = self.length[self.longest[read]]
         divergent = np.flatnonzero(~self.agrees)
         np.minimum.at(trusted, self.key[divergent], self.common[divergent])
-        np.minimum.at(trusted, self.key[self.told_read[self.repeated]], self.told_place[self.repeated])
+        np.minimum.at(trusted, self.key[self.element_read[self.repeated]], self.element_position[self.repeated])
         return trusted
 
     @cached_property
@@ -143,15 +143,17 @@ class Lists(Reads):
         """Marks the keys whose whole spine is trusted."""
         clean = np.ones(len(self.table.keys), bool)
         clean[self.key[~self.agrees]] = False
-        clean[self.key[self.told_read[self.repeated]]] = False
+        clean[self.key[self.element_read[self.repeated]]] = False
         return clean
 
     @cached_property
     def place(self) -> Integers:
         """Each append step's position in the spine, or NOWHERE."""
         position = np.full(len(self.table.txn), NOWHERE)
-        on_spine = np.flatnonzero((self.told_writer >= 0) & (self.told_read == self.longest[self.key[self.told_read]]))
-        position[self.told_writer[on_spine[::-1]]] = self.told_place[on_spine[::-1]]
+        on_spine = np.flatnonzero(
+            (self.element_writer >= 0) & (self.element_read == self.longest[self.key[self.element_read]])
+        )
+        position[self.element_writer[on_spine[::-1]]] = self.element_position[on_spine[::-1]]
         return position
 
     @cached_property

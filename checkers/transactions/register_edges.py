@@ -6,7 +6,7 @@ from typing import Final
 
 import numpy as np
 
-from raftstorm.checkers.transactions import transaction_text as words
+from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.explain import Reason
 from raftstorm.checkers.transactions.graph import (
     ANY_RW,
@@ -69,7 +69,7 @@ def _add_overwritten(edges: Edges, registers: Registers, later: tuple[Integers, 
     edges.add_all(readers // txns, readers % txns, writers // txns, writers % txns, relation)
 
 
-def because(registers: Registers, before: int, after: int, relation: int) -> Reason:
+def explain_edge(registers: Registers, before: int, after: int, relation: int) -> Reason:
     """Explains why transaction `before` (A in the text) precedes `after` (B)."""
     if relation == WR:
         return _explain_wr(registers, before, after)
@@ -102,7 +102,7 @@ def _overwritten(registers: Registers, later: tuple[Integers, Integers], before:
     return int(first[at]), int(second[at])
 
 
-def _written_in_turn(
+def _written_in_order(
     registers: Registers, later: tuple[Integers, Integers], before: int, after: int
 ) -> tuple[int, int]:
     """Returns a version that `before` wrote, and a later one that `after` wrote."""
@@ -117,7 +117,7 @@ def _explain_inferred(registers: Registers, before: int, after: int, relation: i
     later = registers.later_as_read if by_reads else registers.later_in_time
     if by_process:
         later = registers.later_by_process
-    pair = _overwritten if relation & ANY_RW else _written_in_turn
+    pair = _overwritten if relation & ANY_RW else _written_in_order
     old, new = pair(registers, later, before, after)
     (key, old_value), (_, new_value) = _version(registers, old), _version(registers, new)
     verb = f"read {key} as" if relation & ANY_RW else f"set {key} to"
@@ -129,7 +129,7 @@ def _explain_inferred(registers: Registers, before: int, after: int, relation: i
         text = f"{C} read {key} as {new_value}, and {other_key} as {shown}, "
         text += f"which {D} had set together with {key} to {old_value}"
         return Reason(key, f"{order}: {text}", (reader, writer))
-    one, other = registers.met_in_turn(old, new, near, by_process=bool(by_process))
+    one, other = registers.accessed_in_order(old, new, near, by_process=bool(by_process))
     earlier, then = _format_access(registers, old, one), _format_access(registers, new, other)
     text = f"{C} {earlier} and had returned before {D} {then}" + ", in one process" * bool(by_process)
     return Reason(key, f"{order}: {text}", (one, other))
@@ -144,10 +144,10 @@ def _version(registers: Registers, version: int) -> tuple[str, str]:
     """Formats a version's key and value."""
     keys = len(registers.table.keys)
     if version < keys:
-        return words.name(registers.table.keys[version]), "null"
+        return fmt.name(registers.table.keys[version]), "null"
     return _format_write(registers, int(registers.versions[version - keys]))
 
 
 def _format_write(registers: Registers, step: int) -> tuple[str, str]:
     _, key, value = registers.table.steps[step]
-    return words.name(key), words.value(value)
+    return fmt.name(key), fmt.value(value)

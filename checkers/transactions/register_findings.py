@@ -18,8 +18,8 @@ from typing import Any
 
 import numpy as np
 
-from raftstorm.checkers.transactions import transaction_text as words
-from raftstorm.checkers.transactions.findings import Finding, finding, tell
+from raftstorm.checkers.transactions import transaction_text as fmt
+from raftstorm.checkers.transactions.findings import Finding, build_anomaly, finding
 from raftstorm.checkers.transactions.internal_consistency import future_read, internal_of_registers
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.transactions.table import FAIL, OK, Bools, Integers
@@ -55,7 +55,7 @@ def _report_reader(kind: str, registers: Registers, reads: Integers, problem: st
     def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             text = f"T1 read {_read(registers, read)}, {problem}"
-            yield tell(registers.table, kind, [int(registers.txn[read])], text, _key(registers, read))
+            yield build_anomaly(registers.table, kind, [int(registers.txn[read])], text, _key(registers, read))
 
     return finding(kind, len(reads), examples())
 
@@ -64,7 +64,7 @@ def _report_reader_and_writer(kind: str, registers: Registers, reads: Integers, 
     def examples() -> Iterator[Anomaly]:
         for read in reads.tolist():
             txns = [int(registers.txn[read]), int(registers.table.txn[registers.writer[read]])]
-            yield tell(
+            yield build_anomaly(
                 registers.table, kind, txns, f"T1 read {_read(registers, read)}, {problem}", _key(registers, read)
             )
 
@@ -92,13 +92,13 @@ def _internal_anomalies(registers: Registers) -> list[Finding]:
         steps = table.operations[txn].value
         if (wrong := internal_of_registers(steps)) is not None:
             _, key, shown = steps[wrong[0]]
-            expected = words.value(wrong[1])
-            text = f"T1 read {words.name(key)} as {words.value(shown)}, but its own steps had left it at {expected}"
-            internal.append(tell(table, "internal", [txn], text, key))
+            expected = fmt.value(wrong[1])
+            text = f"T1 read {fmt.name(key)} as {fmt.value(shown)}, but its own steps had left it at {expected}"
+            internal.append(build_anomaly(table, "internal", [txn], text, key))
         if (early := future_read(steps)) is not None:
             (_, key, shown) = steps[early[0]]
-            text = f"T1 read {words.name(key)} as {words.value(shown)}, before it wrote that itself"
-            future.append(tell(table, "future-read", [txn], text, key))
+            text = f"T1 read {fmt.name(key)} as {fmt.value(shown)}, before it wrote that itself"
+            future.append(build_anomaly(table, "future-read", [txn], text, key))
     return [*finding("internal", len(internal), internal), *finding("future-read", len(future), future)]
 
 
@@ -129,7 +129,7 @@ def _lost_updates(registers: Registers) -> list[Finding]:
             one, other = int(order[at]), int(order[at + 1])
             txns = [int(registers.txn[one]), int(registers.txn[other])]
             text = f"T1 and T2 both read {_read(registers, one)}, and both wrote it"
-            yield tell(registers.table, "lost-update", txns, text, _key(registers, one))
+            yield build_anomaly(registers.table, "lost-update", txns, text, _key(registers, one))
 
     return finding("lost-update", len(pairs), examples())
 
@@ -146,19 +146,19 @@ def _first(registers: Registers) -> Bools:
 
 
 def _cyclic_versions(registers: Registers) -> list[Finding]:
-    labels = registers.circular_labels
+    labels = registers.cyclic_labels
     groups = np.unique(labels)
 
     def examples() -> Iterator[Anomaly]:
         for label in groups.tolist():
-            versions = registers.circular[labels == label]
+            versions = registers.cyclic[labels == label]
             txns = list(dict.fromkeys(registers.version_txn[versions].tolist()))
             key = registers.table.keys[registers.version_key[versions[0]]]
             values = [registers.table.steps[registers.versions[v - len(registers.table.keys)]][2] for v in versions]
-            listing = ", ".join(map(words.value, values[:8])) + (", ..." if len(values) > 8 else "")
-            text = f"{listing} of {words.name(key)} were each written by a transaction that had "
+            listing = ", ".join(map(fmt.value, values[:8])) + (", ..." if len(values) > 8 else "")
+            text = f"{listing} of {fmt.name(key)} were each written by a transaction that had "
             text += "read another of them"
-            yield tell(registers.table, "cyclic-versions", txns[:8], text, key)
+            yield build_anomaly(registers.table, "cyclic-versions", txns[:8], text, key)
 
     return finding("cyclic-versions", len(groups), examples())
 
@@ -169,4 +169,4 @@ def _key(registers: Registers, read: int) -> Any:
 
 def _read(registers: Registers, read: int) -> str:
     shown = registers.table.steps[registers.reads[read]][2]
-    return f"{words.name(_key(registers, read))} as {words.value(shown)}"
+    return f"{fmt.name(_key(registers, read))} as {fmt.value(shown)}"

@@ -25,7 +25,7 @@ from typing import Final
 import numpy as np
 
 from raftstorm.checkers.transactions import loops
-from raftstorm.checkers.transactions.graph import components, spread
+from raftstorm.checkers.transactions.graph import components, concatenate_ranges
 from raftstorm.checkers.transactions.table import (
     FAIL,
     NOWHERE,
@@ -114,20 +114,20 @@ class Registers(Reads):
         return pairs // self.count, pairs % self.count
 
     @cached_property
-    def circular(self) -> Integers:
+    def cyclic(self) -> Integers:
         """The versions on a cycle of read-then-write pairs."""
         labels = components(self.count, *self._follows)
         return np.flatnonzero(np.bincount(labels, minlength=self.count)[labels] > 1)
 
     @cached_property
-    def circular_labels(self) -> Integers:
-        return components(self.count, *self._follows)[self.circular]
+    def cyclic_labels(self) -> Integers:
+        return components(self.count, *self._follows)[self.cyclic]
 
     @cached_property
     def later(self) -> tuple[Integers, Integers]:
         """(earlier, later) pairs from the initial state and read-then-write, except on keys with cyclic versions."""
         sound = np.ones(len(self.table.keys), bool)
-        sound[self.version_key[self.circular]] = False
+        sound[self.version_key[self.cyclic]] = False
         first, second = self._follows
         kept = sound[self.version_key[first]] & (first >= len(self.table.keys))
         first, second = first[kept], second[kept]
@@ -150,14 +150,14 @@ class Registers(Reads):
         txns = self.version_txn[keys:]
         begin = np.searchsorted(txns, writer)
         count = np.searchsorted(txns, writer, side="right") - begin
-        first, reader = keys + spread(begin, count), np.repeat(reader, count)
+        first, reader = keys + concatenate_ranges(begin, count), np.repeat(reader, count)
         known = np.flatnonzero(self.seen >= 0)
         places = table.place[self.reads[known]]
         order = np.argsort(places, kind="stable")
         place = reader * max(keys, 1) + self.version_key[first]
         at = np.searchsorted(places[order], place)
         count = np.searchsorted(places[order], place, side="right") - at
-        first, second = np.repeat(first, count), self.seen[known[order[spread(at, count)]]]
+        first, second = np.repeat(first, count), self.seen[known[order[concatenate_ranges(at, count)]]]
         differ = first != second
         return first[differ], second[differ]
 
@@ -183,10 +183,10 @@ class Registers(Reads):
         linked = np.flatnonzero((process[before] == process[after]) & (key[before] == key[after]))
         linked = linked[self.table.returned[txn[before[linked]]] < self.table.invoked[txn[after[linked]]]]
         # Pair each version that a transaction accessed with each that its successor accessed.
-        source = spread(before[linked], count[linked])
+        source = concatenate_ranges(before[linked], count[linked])
         targets = np.repeat(count[linked + 1], count[linked])
         first = version[np.repeat(source, targets)]
-        second = version[spread(np.repeat(after[linked], count[linked]), targets)]
+        second = version[concatenate_ranges(np.repeat(after[linked], count[linked]), targets)]
         differ = first != second
         return first[differ], second[differ]
 
@@ -210,7 +210,7 @@ class Registers(Reads):
 
         return kernels.next_versions(version, invoked, returned, begin, end)
 
-    def met_in_turn(self, first: int, second: int, near: Collection[int], by_process: bool) -> tuple[int, int]:
+    def accessed_in_order(self, first: int, second: int, near: Collection[int], by_process: bool) -> tuple[int, int]:
         """Returns a transaction that accessed `first`, and a later one that accessed `second`.
 
         With `by_process`, both belong to one process. Transactions in `near` are preferred.

@@ -140,11 +140,11 @@ def _steps(values: Sequence[Any], write: str) -> list[Any] | None:
 def _malformed_step_error(operations: Sequence[Operation], write: str) -> NotOfModel:
     for operation in operations:
         if not isinstance(operation.value, list | tuple):
-            return NotOfModel(operation.invoked, "the value of a transaction is a list of steps")
+            return NotOfModel(operation.invoked, "the value of a transaction must be a list of steps")
         for step in without_conditions(operation.value):
             if not (isinstance(step, list | tuple) and len(step) == 3 and step[0] in ("r", write)):
                 form = f'["{write}", key, value] or ["r", key, null]'
-                return NotOfModel(operation.invoked, f"a step of a transaction is {form}, not {step!r}")
+                return NotOfModel(operation.invoked, f"a transaction step must be {form}, not {step!r}")
     raise AssertionError("no step is malformed")
 
 

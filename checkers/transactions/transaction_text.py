@@ -10,10 +10,9 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import operation_text as of_values
 
 A, B, C, D = "\0a", "\0b", "\0c", "\0d"
-"""Placeholders for transactions in a text that does not know their names yet. No key or value contains such a
-character."""
-MOST_ELEMENTS: Final = 8
-MOST_STEPS: Final = 6
+"""Placeholders for transaction names, which are assigned later. Formatted keys and values never contain NUL."""
+MAX_ELEMENTS: Final = 8
+MAX_STEPS: Final = 6
 
 
 def value(any_value: Any) -> str:
@@ -21,7 +20,7 @@ def value(any_value: Any) -> str:
     return of_values.value(any_value)
 
 
-def named(text: str, names: Iterable[str]) -> str:
+def substitute_names(text: str, names: Iterable[str]) -> str:
     """Replaces the placeholders A, B, C and D with transaction names."""
     for placeholder, name in zip((A, B, C, D), names, strict=False):
         text = text.replace(placeholder, name)
@@ -33,30 +32,30 @@ def name(key: Any) -> str:
     return key if isinstance(key, str) and 0 < len(key) <= 40 and key.isprintable() else value(key)
 
 
-def seen(state: Any) -> str:
+def read_result(state: Any) -> str:
     """Formats the result of a read. A long list is shortened to '[... 7 8 9]'."""
     if not isinstance(state, list | tuple):
         return value(state)
-    kept = state if len(state) <= MOST_ELEMENTS else state[-MOST_ELEMENTS + 1 :]
+    kept = state if len(state) <= MAX_ELEMENTS else state[-MAX_ELEMENTS + 1 :]
     return "[" + " ".join([*["..."] * (len(kept) < len(state)), *map(value, kept)]) + "]"
 
 
 def step(each: Sequence[Any], known: bool = True) -> str:
-    """'append x 3', 'w x 3', 'r x [1 2]', 'r x'."""
+    """Formats a step, such as 'append x 3' or 'r x [1 2]'."""
     f, key, argument = each
     if f == "r":
-        return f"r {name(key)} {seen(argument)}" if known else f"r {name(key)}"
+        return f"r {name(key)} {read_result(argument)}" if known else f"r {name(key)}"
     return f"{f} {name(key)} {value(argument)}"
 
 
 def steps(operation: Operation) -> list[str]:
     known = operation.outcome is EventType.OK
-    parts = [step(each, known) for each in operation.value[:MOST_STEPS]]
+    parts = [step(each, known) for each in operation.value[:MAX_STEPS]]
     more = len(operation.value) - len(parts)
     return [*parts, *([f"and {more} more"] if more else [])]
 
 
-def who(operation: Operation) -> str:
+def transaction(operation: Operation) -> str:
     """Returns text such as 'process 3, 0.010 s to 0.020 s: append x 3, r y [1]'."""
     begin = f"{operation.invoke.time / 1e9:.3f} s"
     completion = operation.completion
@@ -68,6 +67,6 @@ def who(operation: Operation) -> str:
     return f"process {operation.process}, {when}: {', '.join(steps(operation))}"
 
 
-def cast(operations: Sequence[Operation]) -> str:
+def legend(operations: Sequence[Operation]) -> str:
     """Returns text such as 'T1 (process 3, ...), T2 (process 4, ...)'."""
-    return "; ".join(f"T{number} ({who(operation)})" for number, operation in enumerate(operations, 1))
+    return "; ".join(f"T{number} ({transaction(operation)})" for number, operation in enumerate(operations, 1))

@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.checkers import library
 from raftstorm.checkers.formats import AUTO, READERS, read
-from raftstorm.checkers.formats.file_decoding import MOST_BYTES
+from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.timestamp_order import ORDERS
 from raftstorm.checkers.verdict import Verdict
@@ -134,7 +134,7 @@ def check(
         expect=expect,
         keyed=keyed,
         order=order,
-        nil_reads_say_nothing=None if nil_reads is None else nil_reads == "nothing",
+        ignore_nil_reads=None if nil_reads is None else nil_reads == "nothing",
         time_limit_s=time_limit,
         jobs=jobs,
     )
@@ -197,7 +197,7 @@ def _is_history(path: str) -> bool:
 def _read(path: str, results: Path) -> Source:
     try:
         if path == STANDARD_INPUT:
-            return Source("standard input", sys.stdin.buffer.read(MOST_BYTES + 1))
+            return Source("standard input", sys.stdin.buffer.read(MAX_BYTES + 1))
         return read_source(Path(path) if _is_history(path) else find(results, path).history_path)
     except OSError as error:
         raise BadInput(f"{error.filename or path} cannot be read: {error.strerror}.") from error

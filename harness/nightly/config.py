@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.batch import durations
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import check_names
@@ -144,7 +144,7 @@ def _with_location(file: TomlFile, header: str, number: int, read: Callable[[], 
     try:
         return read()
     except msgspec.ValidationError as error:
-        reason = plainly(error).split(" - at ")[0]
+        reason = describe_validation_error(error).split(" - at ")[0]
     except BadInput as error:
         reason = str(error)
     keys = [word for pair in _QUOTED.findall(reason) for word in pair if word]

@@ -88,7 +88,7 @@ def _accept_keywords(function: Callable[..., Any], renamed: Mapping[str, str]) -
         if not keywords:
             return function(*arguments)
         translated = {new: keywords.pop(old) for old, new in renamed.items() if old in keywords}
-        return function(*arguments, **keywords, **translated)
+        return function(*arguments, **keywords | translated)
 
     async def call_async(*arguments: Any, **keywords: Any) -> Any:
         return await call(*arguments, **keywords)

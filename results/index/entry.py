@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.comments import read_comments
@@ -172,7 +172,7 @@ def _convert(name: str, content: dict[str, Any], schema: type[FILE]) -> FILE:
     try:
         return msgspec.convert(content, schema)
     except msgspec.ValidationError as error:
-        raise StoreError(f"{name} does not fit: {plainly(error)}") from error
+        raise StoreError(f"{name} does not fit: {describe_validation_error(error)}") from error
 
 
 def _missing_verdict_reason(folder: RunFolder) -> str:

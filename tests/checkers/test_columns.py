@@ -9,7 +9,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from raftstorm.checkers.columns import Operations, Unpaired
+from raftstorm.checkers.columns import Operations, PairingError
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import LONG, History, HistoryError, pair
 from tests.checkers.linearizability.histories import Shape, Simulation
@@ -79,7 +79,7 @@ def write(index: int, kind: EventType, process: int | str = 0, key: str = "k") -
 )
 def test_unpaired_events_are_reported(wrong: Event, why: str) -> None:
     good = [write(at, EventType.OK if at % 2 else EventType.INVOKE) for at in range(LONG)]
-    with pytest.raises(Unpaired):
+    with pytest.raises(PairingError):
         Operations.paired([*good, wrong])
     with pytest.raises(HistoryError) as caught:
         _ = History([*good, wrong]).operations

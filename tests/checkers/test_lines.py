@@ -13,7 +13,7 @@ from raftstorm.checkers import lines as lines_module
 from raftstorm.checkers.columns import Operations
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import LARGE_BYTES, History, HistoryError, decode, encode, pair
-from raftstorm.checkers.lines import EventColumns, Lines
+from raftstorm.checkers.lines import EventColumns, LazyEvents
 from raftstorm.checkers.operation import is_irregular
 from raftstorm.checkers.stats import counts, latencies
 from tests.checkers.test_columns import events
@@ -73,7 +73,7 @@ def test_columns_of_lines_are_those_of_their_events(seed: int, monkeypatch: pyte
     rng = random.Random(seed)
     expected = [line(rng, index) for index in range(rng.randrange(1, 200))]
     data = b"".join(map(encode, expected))[:-1]
-    found = Lines.decoded(data, len(data))
+    found = LazyEvents.decoded(data, len(data))
     assert found is not None
     same_columns(found.columns, EventColumns.of(expected))
     assert [found[at] for at in range(len(found))] == expected
@@ -81,7 +81,7 @@ def test_columns_of_lines_are_those_of_their_events(seed: int, monkeypatch: pyte
     assert repr(found.columns.values.at(rows)) == repr([event.value for event in expected])
     assert found.columns.actuals.at(rows) == [event.actual for event in expected]
     assert found[-1] == expected[-1]
-    assert list(found.of_process("nemesis")) == [event for event in expected if event.process == "nemesis"]
+    assert list(found.for_process("nemesis")) == [event for event in expected if event.process == "nemesis"]
     assert found == expected
     assert found[1:3] == expected[1:3]
 
@@ -106,7 +106,7 @@ def padded(some: list[Event]) -> bytes:
 def test_large_and_small_histories_decode_alike(seed: int) -> None:
     some = [msgspec.structs.replace(event, index=at) for at, event in enumerate(events(seed))]
     large, small = decode(padded(some)), History(some)
-    assert isinstance(large.events, Lines)
+    assert isinstance(large.events, LazyEvents)
     assert large.nemesis[1:] == small.nemesis[1:]
     assert list(Operations.paired(large.events)) == list(pair(large.events))
     assert counts(large) == counts(small)

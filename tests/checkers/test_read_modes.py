@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.history import History, HistoryError, decode
-from raftstorm.checkers.read_modes import parted
+from raftstorm.checkers.read_modes import split_by_read_mode
 
 Row = tuple[int, str, str, Any, str | None]
 WRITES: list[Row] = [(0, "write", "a", 1, None), (0, "write", "a", 2, None), (0, "write", "b", 1, None)]
@@ -30,14 +30,14 @@ def test_strong_reads_stay_with_the_model() -> None:
     whole = history(
         [*WRITES, (1, "read", "a", 2, "lease"), (1, "read", "a", 2, "linearizable"), (1, "read", "a", 2, None)]
     )
-    assert parted(whole, "set").strong is whole
-    assert parted(whole, "register").weaker is None
+    assert split_by_read_mode(whole, "set").strong is whole
+    assert split_by_read_mode(whole, "register").weaker is None
 
 
 @pytest.mark.parametrize("names_mode_again", [True, False])
 def test_weak_reads_keep_the_writes_to_their_keys(names_mode_again: bool) -> None:
     rows = [*WRITES, (1, "read", "a", 1, "sequential"), (2, "read", "a", 2, "linearizable")]
-    found = parted(history(rows, names_mode_again=names_mode_again), "cas-register")
+    found = split_by_read_mode(history(rows, names_mode_again=names_mode_again), "cas-register")
     assert found.weaker is not None
     assert [operation.invoked for operation in found.strong.operations] == [0, 2, 4, 8]
     assert [operation.invoked for operation in found.weaker.operations] == [0, 2, 6]
@@ -52,4 +52,4 @@ def test_weak_reads_keep_the_writes_to_their_keys(names_mode_again: bool) -> Non
 )
 def test_unsupported_modes_are_rejected(model: str, mode: str, sentence: str) -> None:
     with pytest.raises(HistoryError, match=sentence):
-        parted(history([*WRITES, (1, "read", "a", 1, mode)]), model)
+        split_by_read_mode(history([*WRITES, (1, "read", "a", 1, mode)]), model)

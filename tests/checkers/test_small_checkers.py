@@ -12,7 +12,7 @@ from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.node_logs import NodeLogs
-from raftstorm.checkers.runner import judge
+from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.stats import Statistics, latencies, quantiles
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.checkers.verdict import Result, Verdict, merge
@@ -104,7 +104,7 @@ FAILED = [("f2", "kill", EventType.INVOKE, "begin"), ("f2", "kill", EventType.FA
     ],
 )
 def test_fault_coverage(rows: Any, verdict: Verdict, counts: tuple[int, int, int]) -> None:
-    result = FaultCoverage().check(Recording(nemesis(*rows), asked_faults=["kill"]), Budget())
+    result = FaultCoverage().check(Recording(nemesis(*rows), requested_faults=["kill"]), Budget())
     row = result.details["faults"][0]
     assert (result.verdict, (row["asked"], row["effective"], row["lifted"])) == (verdict, counts)
 
@@ -193,7 +193,7 @@ class Broken:
 
 
 def test_a_checker_that_fails_is_unknown_with_the_reason() -> None:
-    late, broken = judge([Late(), Broken()], Recording(History([])), Budget, iter(range(9)).__next__)
+    late, broken = run_checkers([Late(), Broken()], Recording(History([])), Budget, iter(range(9)).__next__)
     assert (late.verdict, broken.verdict) == (Verdict.UNKNOWN, Verdict.UNKNOWN)
     assert "time" in str(late.reason)
     assert "ZeroDivisionError: of its own" in str(broken.reason)

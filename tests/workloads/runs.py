@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, decode
-from raftstorm.checkers.runner import judge_one
+from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import generator as gen
 from raftstorm.harness.run.driver.interpreter import Interpreter
@@ -52,7 +52,7 @@ class Run:
     def results(self) -> dict[str, Result]:
         """By checker. Not everybody asks for them."""
         recording = Recording(self.history)
-        results = [judge_one(checker, recording, Budget(), lambda: 0.0) for checker in self._checkers]
+        results = [run_checker(checker, recording, Budget(), lambda: 0.0) for checker in self._checkers]
         return {result.checker: result for result in results}
 
     async def _both(self, workload: Workload, options: WorkloadOptions, main: gen.Generator, crashes: bool) -> None:

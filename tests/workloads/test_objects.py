@@ -22,7 +22,7 @@ from raftstorm.workloads.claims import WORKLOAD as CLAIMS
 from raftstorm.workloads.counter import WORKLOAD as COUNTER
 from raftstorm.workloads.leases import WORKLOAD as LEASES
 from raftstorm.workloads.lock import WORKLOAD as LOCK
-from raftstorm.workloads.lock import Turns
+from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.mutex import WORKLOAD as A_LONG_MUTEX
 from raftstorm.workloads.queue import WORKLOAD as QUEUE
 from raftstorm.workloads.rw_register import WORKLOAD as RW_REGISTER
@@ -34,7 +34,7 @@ from raftstorm.workloads.watch import WORKLOAD as WATCH
 from tests.harness.generator.simulation import simulate
 from tests.workloads.runs import NODES, OPTIONS, Run
 
-MUTEX = replace(A_LONG_MUTEX, operations=lambda *_: Turns(after_unknown=None, busy_s=0.2, mortal=True))
+MUTEX = replace(A_LONG_MUTEX, operations=lambda *_: LockGenerator(after_unknown=None, busy_s=0.2, mortal=True))
 """Whose holders are through soon."""
 ALL: list[Workload] = [
     SET,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.transactions import transaction_text as words
+from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.exact.decide import Violation
 from raftstorm.checkers.transactions.exact.precedence import INTERNAL, Edge
 from raftstorm.checkers.transactions.exact.problem import INITIAL, LEVELS, Isolation, Read
@@ -45,7 +45,7 @@ class Counterexample:
         more = f"; and {len(operations) - MAX_LISTED} more" if len(operations) > MAX_LISTED else ""
         return Anomaly(
             kind=self._kind(proof),
-            text=f"{text}. {words.cast(operations[:MAX_LISTED])}{more}",
+            text=f"{text}. {fmt.legend(operations[:MAX_LISTED])}{more}",
             operations=sorted(operation.invoked for operation in operations),
             key=self._key(keys.pop()) if len(keys) == 1 else None,
             details=details,
@@ -109,19 +109,19 @@ class Counterexample:
 
     def _read(self, read: Read) -> str:
         value = self._table.steps[read.step][2]
-        text = words.seen(value or []) if self._lists else words.value(value)
+        text = fmt.read_result(value or []) if self._lists else fmt.value(value)
         initial = " (its initial state)" if read.writer == INITIAL and not self._lists else ""
         return f"{self._names[read.txn]} read {self._key(read.key)} as {text}{initial}"
 
     def _write(self, txn: int, key: int) -> str:
         table, row = self._table, self._problem.rows[txn]
         steps = range(table.first[row], table.first[row + 1])
-        value = words.value(next(table.steps[at][2] for at in steps if table.final[at] and table.key[at] == key))
+        value = fmt.value(next(table.steps[at][2] for at in steps if table.final[at] and table.key[at] == key))
         action = f"appended {value} to {self._key(key)}" if self._lists else f"set {self._key(key)} to {value}"
         return f"{self._names[txn]} {action}"
 
     def _key(self, key: int) -> str:
-        return words.name(self._table.keys[key])
+        return fmt.name(self._table.keys[key])
 
     def _ends(self, edge: Edge) -> tuple[int, int]:
         return edge.source // self._graph.width, edge.target // self._graph.width

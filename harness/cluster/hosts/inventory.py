@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import paramiko
 
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.cluster.hosts.keys import below, known_host_keys, pinned_host_key, private_key
 from raftstorm.harness.control.known_hosts import SSH_PORT
 from raftstorm.harness.errors import BadInput
@@ -125,7 +125,7 @@ def _host(file: TomlFile, location: str, shared: Mapping[str, Any], table: Mappi
         _check_entry(entry)
         return _resolved(entry, Path(file.path).parent)
     except msgspec.ValidationError as error:
-        raise file.error(location, plainly(error)) from error
+        raise file.error(location, describe_validation_error(error)) from error
     except BadInput as error:
         raise file.error(location, str(error)) from error
 

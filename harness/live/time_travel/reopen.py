@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.history import HistoryError
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, Moment, Way
 from raftstorm.harness.live.time_travel.simulator_connection import Wanted
@@ -37,7 +37,9 @@ def stored_run(folder: RunFolder, into: RunFolder, command: str) -> Wanted:
     try:
         stored = msgspec.convert(run["simulation"], _StoredSimulation)
     except msgspec.ValidationError as error:
-        raise BadInput(f"{folder.name} cannot be replayed by this version: {plainly(error)}.") from error
+        raise BadInput(
+            f"{folder.name} cannot be replayed by this version: {describe_validation_error(error)}."
+        ) from error
     target = _seek_target(folder, run, stored)
     if run.get("version") != version("raftstorm"):
         target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"

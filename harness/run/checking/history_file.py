@@ -34,7 +34,7 @@ class JudgeOptions:
     format: str = AUTO
     initial: Any = library.DEFAULT
     expect: str | None = None
-    nil_reads_say_nothing: bool | None = None
+    ignore_nil_reads: bool | None = None
     keyed: bool | None = None
     order: str | None = None
     time_limit_s: float = TIME_LIMIT_S
@@ -45,7 +45,7 @@ class JudgeOptions:
         given = {
             "--initial": self.initial is not library.DEFAULT,
             "--expect": self.expect is not None,
-            "--nil-reads": self.nil_reads_say_nothing is not None,
+            "--nil-reads": self.ignore_nil_reads is not None,
             "--format": stored_run and self.format not in (AUTO, "raftstorm"),
             "--keyed": stored_run and self.keyed,
             "--order": stored_run and self.order == "time",
@@ -69,13 +69,13 @@ def judge_file(
             data,
             model,
             format=options.format,
-            nil_reads_say_nothing=options.nil_reads_say_nothing,
+            ignore_nil_reads=options.ignore_nil_reads,
             keyed=options.keyed,
             order=options.order,
         )
         if model is None and not (format_ == "raftstorm" and _belongs_to_workloads(history)):
             model = library.model_named(workload or infer_model(history))
-            library.validate_nil_reads(model, options.nil_reads_say_nothing)
+            library.validate_nil_reads(model, options.ignore_nil_reads)
             origin = "the directory name" if workload else "the operations"
             history = history.with_remark(f"Inferred --model {model.name} from {origin}.")
         results = _check_by_workload(source, history, options) if model is None else _check(history, model, options)

@@ -7,7 +7,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from raftstorm.checkers.formats.file_decoding import MOST_BYTES
+from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.model_catalog import MAELSTROM_WORKLOADS, Model, UnknownModel, resolve_model
 from raftstorm.harness.errors import BadInput
 
@@ -39,8 +39,8 @@ def history_files(path: Path) -> list[Path]:
 def read_source(path: Path) -> Source:
     """Reads a file, a store directory or an etcd report. Raises OSError, and BadInput if it is too large."""
     files = history_files(path) or [path / "history.jsonl" if path.is_dir() else path]
-    if sum(file.stat().st_size for file in files) > MOST_BYTES:
-        raise BadInput(f"{path} is larger than the limit of {MOST_BYTES >> 30} GiB.")
+    if sum(file.stat().st_size for file in files) > MAX_BYTES:
+        raise BadInput(f"{path} is larger than the limit of {MAX_BYTES >> 30} GiB.")
     name = files[0] if len(files) == 1 else path / "client-*" / "operations.json"
     workload = files[0].resolve().parent.parent.name
     in_store = files[0].name in STORE_FILES and workload in MAELSTROM_WORKLOADS

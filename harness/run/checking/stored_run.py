@@ -14,11 +14,11 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers import runner
 from raftstorm.checkers.checker import Checker, Recording
 from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
-from raftstorm.checkers.runner import judge
 from raftstorm.checkers.validation_messages import plainly
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness import plugins
@@ -161,7 +161,7 @@ def run_checkers(
         common.insert(0, FaultCoverage())
     with budgets(time_limit_s, len(recording.history.operations), jobs) as budget:
         results = list(workload_results(workloads, experiment, recording, budget))
-        results += judge(common, recording, budget, time.monotonic)
+        results += runner.run_checkers(common, recording, budget, time.monotonic)
     return results if simulation is None else [*results, simulation_result(simulation)]
 
 
@@ -192,7 +192,7 @@ def workload_results(
 ) -> Iterator[Result]:
     for workload in workloads:
         own = replace(recording, history=filter_history(recording.history, workload.owns))
-        for result in judge(workload.checkers(experiment.workload_options), own, budget, time.monotonic):
+        for result in runner.run_checkers(workload.checkers(experiment.workload_options), own, budget, time.monotonic):
             result.checker = f"{workload.name}: {result.checker}"
             yield result
 

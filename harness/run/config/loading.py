@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness import plugins
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
@@ -53,7 +53,7 @@ def load_file(path: str) -> dict[str, Any]:
     try:
         msgspec.convert({name: _normalize(name, value) for name, value in options.items()}, Experiment)
     except msgspec.ValidationError as error:
-        raise BadInput(f"{file} is invalid: {plainly(error)}.") from error
+        raise BadInput(f"{file} is invalid: {describe_validation_error(error)}.") from error
     return options
 
 
@@ -86,7 +86,7 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     try:
         experiment = msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
-        raise BadInput(f"The experiment is invalid: {plainly(error)}.") from error
+        raise BadInput(f"The experiment is invalid: {describe_validation_error(error)}.") from error
     project = load_project(experiment, nodes_given="nodes" in options)
     if project is not None:
         experiment = msgspec.structs.replace(experiment, services=project.nodes, nodes=len(project.nodes))

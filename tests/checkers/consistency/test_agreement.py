@@ -13,8 +13,8 @@ from hypothesis import given, settings
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.grade import grade
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level
-from raftstorm.checkers.consistency.reads_from import Record, record_of
-from raftstorm.checkers.consistency.refute import all_keys, by_key, circle, wishes
+from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
+from raftstorm.checkers.consistency.refute import collect_constraints, cycle_across_keys, cycle_within_key, find_cycle
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL, steps
@@ -82,12 +82,12 @@ def test_levels_nest(shape: dict[str, Any], rng: random.Random) -> None:
     for level in Level:
         if findings[level].holds:
             assert all(findings[weaker].holds for weaker in WEAKER[level])
-    record = record_of(steps(history.operations), INITIAL, restarts)
+    record = resolve_reads(steps(history.operations), INITIAL, restarts)
     if findings[Level.SEQUENTIAL].holds:
-        wanted = wishes(record, (*SESSION_GUARANTEES, Level.CAUSAL), Budget())
+        wanted = collect_constraints(record, (*SESSION_GUARANTEES, Level.CAUSAL), Budget())
         assert wanted is not None
-        assert not any(by_key(record, own, Budget()) for own in wanted.values())
-        assert all_keys(record, wanted[Level.CAUSAL], Budget()) is None
+        assert not any(cycle_within_key(record, own, Budget()) for own in wanted.values())
+        assert cycle_across_keys(record, wanted[Level.CAUSAL], Budget()) is None
 
 
 @shapes
@@ -106,11 +106,11 @@ def test_counterexamples_are_true_and_minimal(shape: dict[str, Any], rng: random
                     _is_minimal(graded.record, broken, anomaly.operations)
 
 
-def _is_minimal(record: Record, level: Level, invocations: Sequence[int]) -> None:
+def _is_minimal(record: ReadsFrom, level: Level, invocations: Sequence[int]) -> None:
     numbers = [number for number, step in enumerate(record.steps) if step.operation.invoked in invocations]
-    assert circle(record.part(numbers), level, Budget()) is not None
+    assert find_cycle(record.part(numbers), level, Budget()) is not None
     for needed in numbers:
-        assert circle(record.part([number for number in numbers if number != needed]), level, Budget()) is None
+        assert find_cycle(record.part([number for number in numbers if number != needed]), level, Budget()) is None
 
 
 def only(history: History, invocations: Sequence[int]) -> History:

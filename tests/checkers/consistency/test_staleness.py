@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.consistency.reads_from import INITIAL, Record, record_of
-from raftstorm.checkers.consistency.staleness import BUCKETS_MS, Replaced, stale_reads, summary, told
+from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, resolve_reads
+from raftstorm.checkers.consistency.staleness import BUCKETS_MS, StaleRead, reported_indexes, stale_reads, summary
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL as NULL
@@ -61,9 +61,9 @@ TABLE: dict[str, tuple[list[Row], list[tuple[int, float]]]] = {
 }
 
 
-def measured(recorded: History) -> tuple[Record, list[Replaced]]:
-    record = record_of(steps(recorded.operations), NULL)
-    return record, stale_reads(record, told(recorded.operations), Budget())
+def measured(recorded: History) -> tuple[ReadsFrom, list[StaleRead]]:
+    record = resolve_reads(steps(recorded.operations), NULL)
+    return record, stale_reads(record, reported_indexes(recorded.operations), Budget())
 
 
 @pytest.mark.parametrize(("rows", "expected"), TABLE.values(), ids=TABLE)
@@ -72,7 +72,7 @@ def test_versions_and_milliseconds(rows: list[Row], expected: list[tuple[int, fl
     assert [(each.versions, each.stale_ns / 1e6) for each in found] == expected
 
 
-def by_definition(record: Record, read: int) -> int:
+def by_definition(record: ReadsFrom, read: int) -> int:
     """Writes that were invoked when the source was settled, and that were settled when the read was invoked."""
 
     def settled(write: int) -> float:

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.consistency import Level, ReadConsistency
-from raftstorm.checkers.consistency.grade import Graded, grade, restarts
+from raftstorm.checkers.consistency.grade import Grades, grade, restart_indexes
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, strongest
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
@@ -147,11 +147,11 @@ GAPS: dict[str, tuple[list[Row], list[Level]]] = {
 }
 
 
-def graded(rows: list[Row], restarts: list[int] | None = None) -> Graded:
+def graded(rows: list[Row], restarts: list[int] | None = None) -> Grades:
     return grade(history(rows), "stale", None, restarts or [], Budget())
 
 
-def reached(found: Graded) -> list[Level]:
+def reached(found: Grades) -> list[Level]:
     return strongest([level for level in Level if level is not EVENTUAL and found.findings[level].holds])
 
 
@@ -213,7 +213,7 @@ def struck(kind: str, begin: float, end: float) -> tuple[list[Event], list[int]]
     ]
     events = sorted([*history(rows).events, *told], key=lambda event: event.time)
     events = [msgspec.structs.replace(event, index=at) for at, event in enumerate(events)]
-    return events, restarts(History(events))
+    return events, restart_indexes(History(events))
 
 
 @pytest.mark.parametrize(
@@ -327,8 +327,8 @@ def test_eventual_is_unknown_before_the_history_settles() -> None:
 # Promises
 
 
-def judged(rows: list[Row], *promised: Level) -> Result:
-    return ReadConsistency({"stale": promised}).check(Recording(history(rows)), Budget())
+def judged(rows: list[Row], *guaranteed: Level) -> Result:
+    return ReadConsistency({"stale": guaranteed}).check(Recording(history(rows)), Budget())
 
 
 @pytest.mark.parametrize(
@@ -345,8 +345,8 @@ def judged(rows: list[Row], *promised: Level) -> Result:
         ([*REPEATED, (4, "r", "x", 1), (4, "r", "x", None)], [MR], Verdict.UNKNOWN, False),
     ],
 )
-def test_verdict_follows_the_guarantees(rows: list[Row], promised: list[Level], verdict: Verdict, more: bool) -> None:
-    result = judged(rows, *promised)
+def test_verdict_follows_the_guarantees(rows: list[Row], guaranteed: list[Level], verdict: Verdict, more: bool) -> None:
+    result = judged(rows, *guaranteed)
     assert result.verdict is verdict
     assert bool(result.anomalies) == (verdict is Verdict.INVALID)
     assert bool(result.reason) == (verdict is Verdict.UNKNOWN)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.formats.edn import HashedMap, Keyword, Symbol, elements_of, read_all
+from raftstorm.checkers.formats.edn import HashedMap, Keyword, Symbol, read_all, read_elements
 from raftstorm.checkers.history import HistoryError
 
 
@@ -51,8 +51,8 @@ def test_value(text: str, value: Any) -> None:
 
 def test_lines_of_elements() -> None:
     text = '; a comment\n[{:a 1}\n {:b\n "two\nlines"}\n\n {:c 3}]'
-    assert [line for line, _ in elements_of(text)] == [2, 3, 7]
-    assert [line for line, _ in elements_of("{:a 1}\n{:b 2}\n")] == [1, 2]
+    assert [line for line, _ in read_elements(text)] == [2, 3, 7]
+    assert [line for line, _ in read_elements("{:a 1}\n{:b 2}\n")] == [1, 2]
 
 
 @pytest.mark.parametrize(
@@ -70,5 +70,5 @@ def test_lines_of_elements() -> None:
 )
 def test_bad_text(text: str, line: int, why: str) -> None:
     with pytest.raises(HistoryError) as caught:
-        list(elements_of(text))
+        list(read_elements(text))
     assert (caught.value.line, caught.value.why) == (line, why)

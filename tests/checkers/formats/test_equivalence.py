@@ -51,13 +51,13 @@ def test_every_format_gives_the_same_verdict(model: str) -> None:
     for _ in range(30):
         calls = random_history(rng, model)
         files = {name: write(calls).encode() for name, write in WRITERS.items()}
-        expected = {nil: check_bytes(files["raftstorm"], model, nil_reads_say_nothing=nil).verdict for nil in meanings}
+        expected = {nil: check_bytes(files["raftstorm"], model, ignore_nil_reads=nil).verdict for nil in meanings}
         assert expected[None] == expected[False]  # this format defines null
         seen[expected[None]] += 1
         depends_on_nil = expected[False] == "invalid" != expected.get(True, "invalid")
         for name, data in files.items():
             for nil in meanings:
-                result = check_bytes(data, model, nil_reads_say_nothing=nil)
+                result = check_bytes(data, model, ignore_nil_reads=nil)
                 if nil is None and depends_on_nil and name != "raftstorm":
                     assert (result.verdict, "--nil-reads" in str(result.reason)) == ("unknown", True), (name, calls)
                 else:

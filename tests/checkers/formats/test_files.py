@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from raftstorm.checkers.formats import edn, file_decoding, json_objects, raftstorm, read
-from raftstorm.checkers.formats.file_decoding import opened
+from raftstorm.checkers.formats.file_decoding import to_utf8
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
 
@@ -102,11 +102,11 @@ def test_binary_and_corrupt_files(data: bytes, why: str) -> None:
 
 
 def test_file_size_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(file_decoding, "MOST_BYTES", 1 << 22)
+    monkeypatch.setattr(file_decoding, "MAX_BYTES", 1 << 22)
     for data in (gzip.compress(bytes(1 << 23), mtime=0), bytes(1 << 23)):
         with pytest.raises(HistoryError, match=r"exceeds the limit of"):
-            opened(data)
-    monkeypatch.setattr(file_decoding, "MOST_TEXT_BYTES", 100)
+            to_utf8(data)
+    monkeypatch.setattr(file_decoding, "MAX_TEXT_BYTES", 100)
     with pytest.raises(HistoryError, match=r"the limit for all except history.jsonl"):
         read(EDN.encode())
 
@@ -127,7 +127,7 @@ MEMBERS = ",".join(f'"k{at}":1' for at in range(3_000))
 )
 def test_event_size_limit(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (edn, json_objects, raftstorm):
-        monkeypatch.setattr(module, "MOST_EVENT_BYTES", 1 << 12)
-    monkeypatch.setattr(edn, "MOST_VALUES", 1 << 10)
+        monkeypatch.setattr(module, "MAX_EVENT_BYTES", 1 << 12)
+    monkeypatch.setattr(edn, "MAX_VALUES", 1 << 10)
     with pytest.raises(HistoryError, match=r"line 1: the event exceeds|more than 1,024 values in one event"):
         read(event.encode())

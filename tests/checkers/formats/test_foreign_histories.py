@@ -44,7 +44,7 @@ def test_log() -> None:
 def test_edn() -> None:
     put = (1, "put", "k", "x", "fail", 4)
     assert summary(read_jepsen_edn(EDN)) == [(0, "read", None, None, "ok", 2), put]
-    assert summary(read_jepsen_edn(EDN, nil_reads_say_nothing=True)) == [(0, "read", None, None, "info", PENDING), put]
+    assert summary(read_jepsen_edn(EDN, ignore_nil_reads=True)) == [(0, "read", None, None, "info", PENDING), put]
 
 
 log = read_jepsen_log

@@ -156,7 +156,7 @@ OF_NOBODY = b"""{:index 0, :type :invoke, :value [[:append x 1]]}
     ("data", "model"), [(LONG_FORK, "rw-register"), (LONG_FORK, "multi-register"), (OF_NOBODY, "list-append")]
 )
 def test_transactions_with_any_name_or_no_process(data: bytes, model: str) -> None:
-    assert check_bytes(data, model, nil_reads_say_nothing=False, initial=START.get(model)).verdict == "invalid"
+    assert check_bytes(data, model, ignore_nil_reads=False, initial=START.get(model)).verdict == "invalid"
 
 
 def test_info_retires_the_implicit_process() -> None:

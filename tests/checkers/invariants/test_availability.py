@@ -138,17 +138,17 @@ def test_other_faults_meanwhile(faults: Any, lifted: float | None, meanwhile: li
     ("checker", "recorded", "found"),
     [
         (Availability(), timed(cut(), CUT), []),
-        (Availability(least_share=0.5), timed(cut()), []),
-        (Availability(least_share=0.9), timed(cut()), ["too-little-served"]),
+        (Availability(min_share=0.5), timed(cut()), []),
+        (Availability(min_share=0.9), timed(cut()), ["too-little-served"]),
         (Availability(longest_gap_s=3.0), timed(cut()), []),
         (Availability(longest_gap_s=2.0), timed(cut()), ["long-gap"]),
-        (Availability(longest_recovery_s=1.5), timed(cut(), CUT), []),
-        (Availability(longest_recovery_s=1.0), timed(cut(), CUT), ["slow-recovery"]),
-        (Availability(longest_recovery_s=1.0), timed(cut(), [*CUT, (5.0, "f2", "kill", "begin")]), []),
+        (Availability(max_recovery_s=1.5), timed(cut(), CUT), []),
+        (Availability(max_recovery_s=1.0), timed(cut(), CUT), ["slow-recovery"]),
+        (Availability(max_recovery_s=1.0), timed(cut(), [*CUT, (5.0, "f2", "kill", "begin")]), []),
         # Nothing was served again: that counts only if somebody asked for long enough.
-        (Availability(longest_recovery_s=1.0), timed(steady(0, 9, outcome="info:timeout"), CUT), ["slow-recovery"]),
-        (Availability(longest_recovery_s=5.0), timed(steady(0, 9, outcome="info:timeout"), CUT), []),
-        (Availability(longest_recovery_s=1.0), timed(steady(0, 9, "read"), CUT), []),
+        (Availability(max_recovery_s=1.0), timed(steady(0, 9, outcome="info:timeout"), CUT), ["slow-recovery"]),
+        (Availability(max_recovery_s=5.0), timed(steady(0, 9, outcome="info:timeout"), CUT), []),
+        (Availability(max_recovery_s=1.0), timed(steady(0, 9, "read"), CUT), []),
     ],
 )
 def test_limits(checker: Availability, recorded: History, found: list[str]) -> None:
@@ -157,7 +157,7 @@ def test_limits(checker: Availability, recorded: History, found: list[str]) -> N
 
 
 def test_slow_recovery_text() -> None:
-    (anomaly,) = check(Availability(longest_recovery_s=1.0), timed(cut(), CUT)).anomalies
+    (anomaly,) = check(Availability(max_recovery_s=1.0), timed(cut(), CUT)).anomalies
     assert anomaly.text == (
         "after f1, a partition that was lifted at 6.000 s, the next write was served only after 1.050 s; "
         "the limit is 1 s"

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import Bank
-from raftstorm.checkers.invariants.subset_sum import Change, Undecided, choose
+from raftstorm.checkers.invariants.subset_sum import Change, Undecided, find_subset
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import Call, Failed, call, check, did, fail, history, kinds, lost, ok, play
 from tests.dice import randoms
@@ -92,7 +92,7 @@ def test_an_abandoned_search_is_unknown() -> None:
     result = check(bank, history(*steps))
     assert (result.verdict, result.details["snapshots_undecided"]) == (Verdict.UNKNOWN, 1)
     with pytest.raises(Undecided):
-        choose({"a": -1, "b": 1}, [Change(number, "a", "b", 2 * number) for number in range(1, 40)])
+        find_subset({"a": -1, "b": 1}, [Change(number, "a", "b", 2 * number) for number in range(1, 40)])
 
 
 def test_no_snapshot_text() -> None:

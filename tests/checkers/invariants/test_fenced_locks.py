@@ -111,8 +111,8 @@ def test_examples(steps: Any, plain: list[str], lease: list[str]) -> None:
         ([acquire(0, 1), acquire(1, 2), call(0, "release", 1), fail(0, "not-held")], TOLD_NOT_HELD),
     ],
 )
-def test_locks_that_end_with_their_holders(steps: Any, mortal: list[str]) -> None:
-    assert kinds(check(FencedLocks(mortal=True), history(*steps))) == mortal
+def test_locks_that_end_with_their_holders(steps: Any, released_on_crash: list[str]) -> None:
+    assert kinds(check(FencedLocks(released_on_crash=True), history(*steps))) == released_on_crash
 
 
 def test_each_key_is_a_lock_of_its_own() -> None:

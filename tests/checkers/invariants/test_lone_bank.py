@@ -11,7 +11,7 @@ import pytest
 from raftstorm.checkers.checker import NotOfModel
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.bank_file import LoneBank, accept_initial
+from raftstorm.checkers.invariants.bank_file import BankFromFile, accept_initial
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import check, did, history, kinds, lost, play
 from tests.checkers.invariants.test_bank import INITIAL, Accounts, changed, moved, read, transfer
@@ -20,41 +20,41 @@ from tests.checkers.invariants.test_bank import INITIAL, Accounts, changed, move
 @pytest.mark.parametrize(
     ("bank", "steps", "found"),
     [
-        (LoneBank(), [read(0, 5, 5, 0), read(0, 4, 6, 0)], ["no-snapshot"]),
-        (LoneBank(), [read(0, 5, 5, 0), read(0, 5, 6, 0)], ["wrong-total"]),
-        (LoneBank(), [read(0, 5, 5, 0), read(0, 5, None, 5)], ["not-balances"]),
-        (LoneBank(), [read(0, 5, 6, -1), read(0, 5, 6, -1)], ["negative-balance"]),
-        (LoneBank(negative_allowed=True), [read(0, 5, 6, -1), read(0, 5, 6, -1)], []),
+        (BankFromFile(), [read(0, 5, 5, 0), read(0, 4, 6, 0)], ["no-snapshot"]),
+        (BankFromFile(), [read(0, 5, 5, 0), read(0, 5, 6, 0)], ["wrong-total"]),
+        (BankFromFile(), [read(0, 5, 5, 0), read(0, 5, None, 5)], ["not-balances"]),
+        (BankFromFile(), [read(0, 5, 6, -1), read(0, 5, 6, -1)], ["negative-balance"]),
+        (BankFromFile(negative_allowed=True), [read(0, 5, 6, -1), read(0, 5, 6, -1)], []),
         # An old state is a snapshot too,
-        (LoneBank(), [read(0, 5, 5, 0), transfer(0, "a", "b", 3), read(1, 5, 5, 0), read(1, 2, 8, 0)], []),
+        (BankFromFile(), [read(0, 5, 5, 0), transfer(0, "a", "b", 3), read(1, 5, 5, 0), read(1, 2, 8, 0)], []),
         # half a transfer is none, nor is one that failed.
-        (LoneBank(), [read(0, 5, 5, 0), transfer(0, "a", "b", 3), read(1, 3, 7, 0)], ["no-snapshot"]),
+        (BankFromFile(), [read(0, 5, 5, 0), transfer(0, "a", "b", 3), read(1, 3, 7, 0)], ["no-snapshot"]),
         # An empty account need not be shown.
-        (LoneBank(), [read(0, 5, 5, 0), did(0, "read", answer={"a": 5, "b": 5})], []),
+        (BankFromFile(), [read(0, 5, 5, 0), did(0, "read", answer={"a": 5, "b": 5})], []),
         # What was there before the first transfer is not known here: any beginning would do.
-        (LoneBank(), [transfer(0, "a", "b", 3), read(1, 3, 7, 0), read(1, 4, 6, 0)], []),
-        (LoneBank(INITIAL), [transfer(0, "a", "b", 3), read(1, 3, 7, 0)], ["no-snapshot"]),
-        (LoneBank(INITIAL), [lost(0, "transfer", moved("a", "b", 3)), read(1, 2, 8, 0)], []),
-        (LoneBank(10), [read(0, 5, 5, 0)], []),
-        (LoneBank(11), [read(0, 5, 5, 0)], ["wrong-total"]),
+        (BankFromFile(), [transfer(0, "a", "b", 3), read(1, 3, 7, 0), read(1, 4, 6, 0)], []),
+        (BankFromFile(INITIAL), [transfer(0, "a", "b", 3), read(1, 3, 7, 0)], ["no-snapshot"]),
+        (BankFromFile(INITIAL), [lost(0, "transfer", moved("a", "b", 3)), read(1, 2, 8, 0)], []),
+        (BankFromFile(10), [read(0, 5, 5, 0)], []),
+        (BankFromFile(11), [read(0, 5, 5, 0)], ["wrong-total"]),
     ],
 )
-def test_initial_total_and_balances(bank: LoneBank, steps: Any, found: list[str]) -> None:
+def test_initial_total_and_balances(bank: BankFromFile, steps: Any, found: list[str]) -> None:
     result = check(bank, history(*steps))
     assert kinds(result) == found
     assert result.verdict is (Verdict.INVALID if found else Verdict.VALID)
 
 
 def test_insufficient_reads_are_unknown() -> None:
-    nobody = check(LoneBank(), history(transfer(0, "a", "b", 1)))
+    nobody = check(BankFromFile(), history(transfer(0, "a", "b", 1)))
     assert (nobody.verdict, nobody.reason) == (Verdict.UNKNOWN, "no bank was read")
-    once = check(LoneBank(), history(read(0, 5, 5, 0)))
+    once = check(BankFromFile(), history(read(0, 5, 5, 0)))
     assert once.verdict is Verdict.UNKNOWN
     assert "--initial" in (once.reason or "")
 
 
 def test_the_read_that_shows_the_total_is_evidence() -> None:
-    (anomaly,) = check(LoneBank(), history(read(0, 5, 5, 0), read(1, 5, 5, 0), read(1, 5, 6, 0))).anomalies
+    (anomaly,) = check(BankFromFile(), history(read(0, 5, 5, 0), read(1, 5, 5, 0), read(1, 5, 6, 0))).anomalies
     assert anomaly.operations == [0, 4]
     assert anomaly.text == (
         'process 1 read {"a":5,"b":6,"c":0} at 0.005 s: 11 in all instead of 10, which process 0 had read at 0.001 s'
@@ -71,7 +71,7 @@ def test_the_read_that_shows_the_total_is_evidence() -> None:
 )
 def test_malformed_operations_are_rejected(steps: Any) -> None:
     with pytest.raises(NotOfModel):
-        check(LoneBank(), history(*steps))
+        check(BankFromFile(), history(*steps))
 
 
 @pytest.mark.parametrize(("initial", "right"), [(None, True), (10, True), (INITIAL, True), ("x", False), ([1], False)])
@@ -101,13 +101,13 @@ def against_every_choice(seed: int) -> bool:
     dice = Random(seed)
     played = play(Accounts, dice, steps=dice.randrange(50))
     for initial in (INITIAL, None):
-        assert check(LoneBank(initial), played).verdict is not Verdict.INVALID, f"seed {seed}"
+        assert check(BankFromFile(initial), played).verdict is not Verdict.INVALID, f"seed {seed}"
     mutated = changed(played, dice)
     possible = [op for op in mutated.operations if op.outcome is not EventType.FAIL]
     transfers = [op for op in possible if op.f == "transfer"]
     reads = [op for op in possible if op.f == "read" and op.outcome is EventType.OK]
     right = all(explained(op, transfers) for op in reads)
-    assert (check(LoneBank(INITIAL), mutated).verdict is not Verdict.INVALID) is right, f"seed {seed}"
+    assert (check(BankFromFile(INITIAL), mutated).verdict is not Verdict.INVALID) is right, f"seed {seed}"
     return not right
 
 

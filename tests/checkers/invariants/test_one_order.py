@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.invariants import OneOrder
+from raftstorm.checkers.invariants import LogOrder
 from tests.checkers.invariants.histories import call, check, did, history, kinds, lost, ok
 
 
@@ -38,12 +38,12 @@ def read(process: int, *messages: int) -> Any:
     ],
 )
 def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
-    result = check(OneOrder(), history(*steps))
+    result = check(LogOrder(), history(*steps))
     assert (result.verdict, kinds(result)) == (verdict, found)
 
 
 def test_anomaly_text() -> None:
-    [differ] = check(OneOrder(), history(lost(0, "send", 1), lost(1, "send", 2), read(2, 1), read(3, 2))).anomalies
+    [differ] = check(LogOrder(), history(lost(0, "send", 1), lost(1, "send", 2), read(2, 1), read(3, 2))).anomalies
     assert differ.text == "at position 1, process 3 read 2 at 0.007 s, and process 2 read 1 at 0.005 s"
-    [late] = check(OneOrder(), history(send(0, 1), send(0, 2), read(1, 2, 1))).anomalies
+    [late] = check(LogOrder(), history(send(0, 1), send(0, 2), read(1, 2, 1))).anomalies
     assert late.text == "1 was acknowledged at 0.001 s, before 2 was sent at 0.002 s, and yet comes after it"

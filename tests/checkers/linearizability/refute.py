@@ -40,7 +40,7 @@ class TooLarge(Exception):
 class _Deed(NamedTuple):
     """What an operation needs (a list of one value, or of none) and what it does to a state."""
 
-    needs: tuple[Any, ...]
+    required_values: tuple[Any, ...]
     refuses: tuple[Any, ...]
     """The value that a compare-and-set which did not match must not have found."""
     puts: tuple[Any, ...]
@@ -129,7 +129,7 @@ def _possible(
 def _anything(core: Sequence[_Deed]) -> Sequence[Any]:
     """What the register may hold, as far as it makes a difference to the core: what is needed, what appends can make
     that of, or something else."""
-    needed = {value for deed in core for value in deed.needs}
+    needed = {value for deed in core for value in deed.required_values}
     beginnings = {value[:end] for value in needed if isinstance(value, str) for end in range(len(value))}
     return [*needed, *beginnings, ("something else",)]
 
@@ -188,14 +188,14 @@ class _Orders:
         first_return = min(self.core[at].returned for at in here.left)
         for at in here.left:
             deed = self.core[at]
-            fits = all(here.state == value for value in deed.needs) and here.state not in deed.refuses
-            idle = here.unseen and not deed.needs and deed.appends is None
+            fits = all(here.state == value for value in deed.required_values) and here.state not in deed.refuses
+            idle = here.unseen and not deed.required_values and deed.appends is None
             if deed.invoked < first_return and fits and not idle:
                 yield _Situation(here.left - {at}, here.used, _after(here.state, deed), False)
 
     def _others_next(self, here: _Situation) -> Iterator[_Situation]:
         first_return = min(self.core[at].returned for at in here.left)
-        wanted = {value for at in here.left for value in self.core[at].needs}
+        wanted = {value for at in here.left for value in self.core[at].required_values}
         used = dict(here.used)
         for other, sent in self.others.items():
             count = used.get(other, 0)

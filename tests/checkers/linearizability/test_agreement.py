@@ -16,13 +16,21 @@ from raftstorm.checkers.columns import NONE, Operations
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.linearizability import check_register, frontier, zones
-from raftstorm.checkers.linearizability.actions import APPEND, Action, Kind, Value, actions, needs, without_unseen
+from raftstorm.checkers.linearizability.actions import (
+    APPEND,
+    Action,
+    Kind,
+    Value,
+    actions,
+    drop_unobserved,
+    required_values,
+)
 from raftstorm.checkers.linearizability.clusters import Ambiguous
 from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
 from raftstorm.checkers.linearizability.outcome import Linearizable, Outcome
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.linearizability.shrink import with_context
-from raftstorm.checkers.linearizability.shrink_suffix import ending
+from raftstorm.checkers.linearizability.shrink_suffix import suffix_from
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
@@ -66,7 +74,7 @@ def compare(rng: random.Random, shape: Shape) -> None:
     truth = linearizable(found, initial)
     assert truth or shape.wrong
     agrees(frontier.search(found, initial, Budget()), truth, operations, initial)
-    agrees(frontier.search_long(without_unseen(found), (initial,), Budget()), truth, operations, initial)
+    agrees(frontier.search_long(drop_unobserved(found), (initial,), Budget()), truth, operations, initial)
     try:
         agrees(zones.decide(found, initial), truth, operations, initial)
     except Ambiguous:
@@ -120,7 +128,7 @@ def is_minimal(operations: Sequence[Operation], found: Sequence[Action], initial
     core = [action for action in found if action.invoked in anomaly.operations]
     assert len(core) == len(anomaly.operations) > 0
     cut = anomaly.details["cut"]
-    known = found if cut is None else ending(found, cut)
+    known = found if cut is None else suffix_from(found, cut)
     starts = [initial] if cut is None else anything(found)
     assert not explained(with_context(known, core), starts)
     for needless in core:
@@ -134,7 +142,7 @@ def explained(some: Sequence[Action], starts: Sequence[Value]) -> bool:
 
 def anything(found: Sequence[Action]) -> list[Value]:
     """Every value that anybody needs, all beginnings of texts, and one that nobody needs."""
-    needed = {value for action in found for value in needs(action)}
+    needed = {value for action in found for value in required_values(action)}
     return [*needed, *(v[:end] for v in needed if isinstance(v, str) for end in range(len(v))), "nobody needs it"]
 
 

@@ -13,7 +13,7 @@ import pytest
 from benchmarks.check_explaining import KINDS, corrupt_read
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability import check_register
-from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
+from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.refute import core_flaw
 
@@ -56,7 +56,7 @@ def test_shrinking_budget_is_enforced() -> None:
         while True:
             budget.spend()
 
-    tries = Tries.after(Looks(Budget()), 10, Budget())
+    tries = ShrinkBudget.after(CheckCounter(Budget()), 10, Budget())
     assert not tries.run(hard, ())
     assert not tries.sure
     with pytest.raises(OutOfTime):

@@ -16,8 +16,8 @@ from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, many_keys
 from raftstorm.checkers.linearizability.register import check_short
-from raftstorm.checkers.lines import Lines
-from raftstorm.checkers.per_key import by_key, together
+from raftstorm.checkers.lines import LazyEvents
+from raftstorm.checkers.per_key import by_key, merge_key_results
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.validate import flaw
 
@@ -47,7 +47,7 @@ def mixed(rng: random.Random, shapes: Sequence[Shape], keys: int) -> Iterator[Ev
 def recording(events: Sequence[Event]) -> Recording:
     """As of a large file."""
     data = b"".join(map(encode, events))[:-1]
-    lines = Lines.decoded(data, len(data))
+    lines = LazyEvents.decoded(data, len(data))
     assert lines is not None
     history = History(lines)
     history.__dict__["operations"] = Operations.paired(lines)
@@ -56,14 +56,14 @@ def recording(events: Sequence[Event]) -> Recording:
 
 def one_by_one(events: Sequence[Event], initial: Any) -> Any:
     keys = by_key(tuple(pair(events)))
-    return together("linearizable", {key: check_short(some, initial, Budget()) for key, some in keys.items()})
+    return merge_key_results("linearizable", {key: check_short(some, initial, Budget()) for key, some in keys.items()})
 
 
 @pytest.mark.parametrize("seed", range(120))
 def test_batched_and_separate_checks_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
-    monkeypatch.setattr(many_keys, "TOGETHER", rng.choice([5, 50, 10_000]))
-    monkeypatch.setattr(many_keys, "MOST", rng.choice([8, 10_000]))
+    monkeypatch.setattr(many_keys, "BATCH_SIZE", rng.choice([5, 50, 10_000]))
+    monkeypatch.setattr(many_keys, "MAX_KEY_OPERATIONS", rng.choice([8, 10_000]))
     shapes = SHAPES[:3] if seed % 2 else rng.sample(SHAPES, 3)
     initial = "" if any(shape.appends for shape in shapes) else rng.choice([None, 1])
     events = list(mixed(rng, shapes, rng.choice([2, 10, 60])))
@@ -88,7 +88,9 @@ def test_only_problem_keys_are_checked_separately(monkeypatch: pytest.MonkeyPatc
 
     monkeypatch.setattr("raftstorm.checkers.linearizability.checker.check_short", noted)
     told: list[tuple[int, int]] = []
-    result = Linearizability().check(recording(events), Budget(tell=lambda done, of: told.append((done, of))))
+    result = Linearizability().check(
+        recording(events), Budget(report_progress=lambda done, of: told.append((done, of)))
+    )
     rows = result.details["keys"]
     odd = [key for key, row in rows.items() if row["verdict"] == "invalid" or "search" in row["algorithm"]]
     assert sorted(odd) == sorted(map(str, alone))

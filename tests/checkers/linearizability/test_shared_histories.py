@@ -34,7 +34,7 @@ def cases() -> Iterator[Any]:
 def load(path: Path) -> History:
     if path.suffix == ".log":
         return read_jepsen_log(path.read_bytes())
-    return read_jepsen_edn(path.read_bytes(), nil_reads_say_nothing=path.parent.name == "knossos")
+    return read_jepsen_edn(path.read_bytes(), ignore_nil_reads=path.parent.name == "knossos")
 
 
 @pytest.mark.parametrize(("path", "verdict"), list(cases()))

@@ -16,11 +16,11 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import frontier
 from raftstorm.checkers.linearizability.actions import READ, Action, Value, action, actions
 from raftstorm.checkers.linearizability.explain import explain
-from raftstorm.checkers.linearizability.live_values import NOBODY_CARES
-from raftstorm.checkers.linearizability.outcome import Contradiction, Linearizable
-from raftstorm.checkers.linearizability.prefix_states import Known, known_before_the_end
-from raftstorm.checkers.linearizability.shrink_budget import Looks, Tries
-from raftstorm.checkers.linearizability.shrink_suffix import from_situations
+from raftstorm.checkers.linearizability.live_values import UNOBSERVED
+from raftstorm.checkers.linearizability.outcome import Linearizable, Violation
+from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
+from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
+from raftstorm.checkers.linearizability.shrink_suffix import shrink_from_states
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
 from tests.checkers.linearizability.refute import core_flaw, possible
 
@@ -53,7 +53,7 @@ def contradictions(shape: Shape, seeds: int) -> int:
         ops = Simulation(random.Random(seed), shape).run().operations
         found, start = actions(ops), canonical(shape.initial)
         outcome = frontier.search(found, start, Budget())
-        if isinstance(outcome, Contradiction):
+        if isinstance(outcome, Violation):
             anomaly = from_one_moment(ops, found, outcome, shape.initial)
             known = anomaly.details["known"]
             assert core_flaw(ops, anomaly.operations, shape.initial, known=known) is None, seed
@@ -62,13 +62,13 @@ def contradictions(shape: Shape, seeds: int) -> int:
     return count
 
 
-def from_one_moment(ops: Sequence[Operation], found: Sequence[Action], outcome: Contradiction, initial: Any) -> Any:
-    tries = Tries.after(Looks(Budget()), len(found), Budget())
+def from_one_moment(ops: Sequence[Operation], found: Sequence[Action], outcome: Violation, initial: Any) -> Any:
+    tries = ShrinkBudget.after(CheckCounter(Budget()), len(found), Budget())
 
     def wrong(some: Sequence[Action], budget: Budget) -> bool:
         return not isinstance(frontier.search(some, canonical(initial), budget), Linearizable)
 
-    shrunk = from_situations(found, outcome.actions, lambda some: tries.run(wrong, some), tries)
+    shrunk = shrink_from_states(found, outcome.actions, lambda some: tries.run(wrong, some), tries)
     assert shrunk is not None
     return explain(shrunk, ops, found, initial)
 
@@ -94,7 +94,7 @@ def what_is_known_is_true(shape: Shape, seeds: int) -> None:
         if not found:
             continue
         moment = rng.choice([event for each in found for event in (each.invoked, each.returned) if event < 1_000])
-        known, _ = known_before_the_end(with_wrong_read(found, moment), [canonical(shape.initial)], Budget())
+        known, _ = states_before_failure(with_wrong_read(found, moment), [canonical(shape.initial)], Budget())
         assert known.event == 2 * moment - 1
         rest = [op.invoked for op in ops if op.returned >= moment and says_something(op)]
         assert possible(ops, rest, shape.initial, known=as_told(known, moment)), seed
@@ -112,9 +112,9 @@ def with_wrong_read(found: Sequence[Action], moment: int) -> list[Action]:
     return sorted([*wide, wrong], key=lambda each: each.invoked)
 
 
-def as_told(known: Known, moment: int) -> dict[str, Any]:
+def as_told(known: PrefixStates, moment: int) -> dict[str, Any]:
     def told(held: Value, happened: frozenset[int], perhaps: frozenset[int]) -> dict[str, Any]:
-        value = {} if held == NOBODY_CARES else {"held": held}
+        value = {} if held == UNOBSERVED else {"held": held}
         return {**value, "happened": [at // 2 for at in happened], "perhaps": [at // 2 for at in perhaps]}
 
     return {"event": moment, "situations": [told(*each) for each in known.situations]}

@@ -14,7 +14,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, NotARegister
 from raftstorm.checkers.linearizability.versioned_values import without_versions
-from raftstorm.checkers.lines import Lines
+from raftstorm.checkers.lines import LazyEvents
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Shape, Simulation
 
@@ -166,7 +166,7 @@ def test_a_table_has_versions_where_its_operations_do(seed: int) -> None:
     rng = random.Random(seed)
     recorded = history(simulated(rng)).events if seed % 2 else Simulation(rng, Shape(distinct=False)).run().events
     data = b"".join(map(encode, recorded))[:-1]
-    lines = Lines.decoded(data, len(data))
+    lines = LazyEvents.decoded(data, len(data))
     assert lines is not None
     expected = answer(tuple(pair(recorded)))
     assert answer(Operations.paired(lines)) == answer(Operations.paired(recorded)) == expected

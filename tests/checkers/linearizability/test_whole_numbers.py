@@ -12,14 +12,14 @@ import pytest
 
 from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.columns import NONE, NotWhole, Operations
+from raftstorm.checkers.columns import NONE, NonIntegerValue, Operations
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import encode
 from raftstorm.checkers.linearizability.actions import actions
 from raftstorm.checkers.linearizability.column_actions import action_columns
-from raftstorm.checkers.linearizability.integer_codes import WholeNumbers
+from raftstorm.checkers.linearizability.integer_codes import IntegerCodes
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
-from raftstorm.checkers.lines import NULL, Lines, Names
+from raftstorm.checkers.lines import NULL, Interner, LazyEvents
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.test_agreement import as_actions
 
@@ -45,7 +45,7 @@ def of_lines(events: Sequence[Event], change: Callable[[Any], Any]) -> Operation
 
     new = [msgspec.structs.replace(e, value=changed(e.value), actual=changed(e.actual)) for e in events]
     data = b"".join(map(encode, new))[:-1]
-    lines = Lines.decoded(data, len(data))
+    lines = LazyEvents.decoded(data, len(data))
     assert lines is not None
     return Operations.paired(lines)
 
@@ -60,7 +60,7 @@ def test_arrays_and_objects_give_the_same_verdict(seed: int, change: Callable[[A
     assert columns is not None
     assert as_actions(columns) == actions(operations)
     if change in VALUES[:2]:
-        assert isinstance(columns.values, WholeNumbers)
+        assert isinstance(columns.values, IntegerCodes)
     short, long = check_short(operations, initial, Budget()), check_long(operations, initial, Budget())
     if short.algorithm == SEARCH:
         assert long is None
@@ -78,7 +78,7 @@ def test_the_same_arrays_or_none(seed: int) -> None:
         rows = np.array([row])
         try:
             first, second = (int(column[0]) for column in operations.whole_values(rows))
-        except NotWhole:
+        except NonIntegerValue:
             assert seed % 3 == 2  # its line holds a -7
             continue
         one, other = (None if each == NULL else each for each in (first, second))
@@ -89,7 +89,7 @@ def test_the_same_arrays_or_none(seed: int) -> None:
 @pytest.mark.parametrize("values", [[0, 3, 5, NULL, NONE], [10**15, 5, 2, NULL, NONE], []])
 def test_numbers_of_values(values: list[int], initial: Any) -> None:
     column = np.array(values, np.int64)
-    numbers, reference = WholeNumbers(initial, (column,)), Names(initial)
+    numbers, reference = IntegerCodes(initial, (column,)), Interner(initial)
     found = numbers.numbers(column).tolist()
     meant = [None if value == NULL else value for value in values if value != NONE]
     assert [numbers.all()[number] for number in found if number != NONE] == meant

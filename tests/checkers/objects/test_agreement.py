@@ -15,8 +15,8 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS
 from raftstorm.checkers.models.model import read_actions
 from raftstorm.checkers.objects import check_object, greedy, prefix_removal
-from raftstorm.checkers.objects.decide import FAST, THOROUGH
-from raftstorm.checkers.objects.outcome import Linearizable, Outcome, OutOfReach
+from raftstorm.checkers.objects.decide import FAST, SEARCHES
+from raftstorm.checkers.objects.outcome import Linearizable, NotApplicable, Outcome
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects.histories import Shape, Simulation, history
@@ -85,7 +85,7 @@ def test_greedy_witnesses_are_valid(model: str) -> None:
     for seed in range(300):
         operations = Simulation(random.Random(seed), shape).run().operations
         actions = MODELS[model].relevant(read_actions(MODELS[model], operations))
-        attempted = greedy.attempt(actions, last_out=model == "stack")
+        attempted = greedy.attempt(actions, lifo=model == "stack")
         assert attempted is None or flaw(model, operations, [a.invoked for a in attempted.witness]) is None, seed
         found += attempted is not None
     assert found > 150
@@ -96,7 +96,7 @@ def test_greedy_applies_each_push_once() -> None:
     pushes = [(0, "push", 3, 3, 0, 6), (1, "push", 3, 3, 1, 7), (2, "push", 3, 3, 2, 4)]
     pops = [(3, "pop", None, 3, 3, 11), (2, "pop", None, 3, 5, 13), (0, "pop", None, 3, 10, 15)]
     rows = history([*pushes, *pops, (1, "pop", None, None, 12, 14)]).operations
-    attempted = greedy.attempt(read_actions(MODELS["stack"], rows), last_out=True)
+    attempted = greedy.attempt(read_actions(MODELS["stack"], rows), lifo=True)
     assert attempted is not None
     assert flaw("stack", rows, [action.invoked for action in attempted.witness]) is None
 
@@ -122,7 +122,7 @@ def test_truncated_counterexamples_are_valid_on_many_seeds(shape: Shape, monkeyp
 
 def cut_off(shape: Shape, seeds: int, monkeypatch: pytest.MonkeyPatch) -> int:
     """How many contradictions had their beginning cut off, which is tried for each."""
-    monkeypatch.setattr(prefix_removal, "FEW", 0)
+    monkeypatch.setattr(prefix_removal, "MAX_UNCUT", 0)
     found = 0
     for seed in range(seeds):
         operations = Simulation(random.Random(seed), shape).run().operations
@@ -147,12 +147,12 @@ def compare_operations(operations: Sequence[Operation], shape: Shape) -> bool:
     actions = model.relevant(read_actions(model, operations))
     # The general search cannot interleave a drain with other operations.
     has_drains = any(action.call.f == "drain" for action in actions)
-    algorithm = THOROUGH[shape.model].decide if has_drains else partial(search, model)
+    algorithm = SEARCHES[shape.model].decide if has_drains else partial(search, model)
     outcomes = [algorithm(part, Budget()) for part in model.parts(actions)]
     assert all(isinstance(outcome, Linearizable) for outcome in outcomes) == truth
     if shape.model in FAST:
         fast_agrees(shape, operations, outcomes)
-    if shape.model in THOROUGH:
+    if shape.model in SEARCHES:
         thorough_agrees(shape, operations, truth)
     certified(shape, operations, truth)
     return truth
@@ -165,7 +165,7 @@ def fast_agrees(shape: Shape, operations: Sequence[Operation], truths: Sequence[
     for part, truth in zip(model.parts(actions), truths, strict=True):
         try:
             outcome = FAST[shape.model].decide(part)
-        except OutOfReach:
+        except NotApplicable:
             continue
         assert isinstance(outcome, Linearizable) == isinstance(truth, Linearizable)
         if isinstance(outcome, Linearizable) and len(truths) == 1:
@@ -176,11 +176,11 @@ def thorough_agrees(shape: Shape, operations: Sequence[Operation], truth: bool) 
     """Also where the fast algorithm, or an attempt without choices, would have decided."""
     model = MODELS[shape.model]
     actions = model.relevant(read_actions(model, operations))
-    attempted = greedy.attempt(actions, last_out=shape.model == "stack")
+    attempted = greedy.attempt(actions, lifo=shape.model == "stack")
     assert attempted is None or flaw(shape.model, operations, [a.invoked for a in attempted.witness]) is None
     try:
-        outcome = THOROUGH[shape.model].decide(actions, Budget())
-    except OutOfReach:
+        outcome = SEARCHES[shape.model].decide(actions, Budget())
+    except NotApplicable:
         return
     assert isinstance(outcome, Linearizable) == truth
     if isinstance(outcome, Linearizable):

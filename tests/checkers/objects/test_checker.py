@@ -20,7 +20,7 @@ from raftstorm.checkers.library import MODELS as ROWS
 from raftstorm.checkers.library import BadInitial, check
 from raftstorm.checkers.models import MODELS, UNKNOWN, Call, Model, State
 from raftstorm.checkers.objects import ObjectLinearizability, check_object, greedy
-from raftstorm.checkers.objects.decide import FAST, THOROUGH
+from raftstorm.checkers.objects.decide import FAST, SEARCHES
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.objects import validate
 from tests.checkers.objects.histories import Row, Shape, Simulation, history, operations
@@ -97,7 +97,7 @@ class Switch(Model):
     def calls(self, operation: Operation) -> Call:
         return Call("flip", None, operation.value if operation.outcome is EventType.OK else UNKNOWN)
 
-    def given(self, value: Any) -> Sequence[Call]:
+    def initial_calls(self, value: Any) -> Sequence[Call]:
         return ()
 
     def step(self, state: State, call: Call) -> Iterable[State]:
@@ -211,7 +211,7 @@ def test_long_histories_with_repeated_elements(model: str) -> None:
     shape = Shape(model, unknown=0.0, drains=0.0, least_operations=400, most_operations=400, most_processes=8)
     ops = [_again(op) for op in Simulation(rng, shape).run().operations]
     result = check_object(model, ops)
-    assert (result.verdict, result.algorithm) == (Verdict.VALID, THOROUGH[model].name)
+    assert (result.verdict, result.algorithm) == (Verdict.VALID, SEARCHES[model].name)
     assert result.witness is not None
     assert flaw(model, ops, result.witness) is None
 

@@ -111,7 +111,7 @@ def possible(
         deeds = _noticed([deed if deed.known else _without(deed, named) for deed in deeds])
     last = max((deed.returned for deed in deeds if deed.must), default=-1)
     deeds = [deed for deed in deeds if deed.invoked < last]
-    starts = [begin(model, initial)] if cut is None or model in CONTAINERS else anything(model, deeds)
+    starts = [begin(model, initial)] if cut is None or model in CONTAINERS else possible_starts(model, deeds)
     return any(_some_order(model, deeds, start) for start in starts)
 
 
@@ -237,7 +237,7 @@ def begin(model: str, initial: Any) -> Any:
     return (initial or 0) if model == "counter" else initial
 
 
-def anything(model: str, deeds: Sequence[Deed]) -> list[Any]:
+def possible_starts(model: str, deeds: Sequence[Deed]) -> list[Any]:
     """For locks and counters: every state that matters."""
     if model == "set":
         named = {each for deed in deeds for each in _named(deed)}

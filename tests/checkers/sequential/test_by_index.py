@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.consistency.operation_text import did
+from raftstorm.checkers.consistency.operation_text import past_tense
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, StaleByIndex
@@ -285,7 +285,7 @@ def test_description_omits_a_missing_key() -> None:
         "process 1 read null at 0.003 s",
         "process 0 found 3 at 0.005 s",
     ]
-    assert [did(operation) for operation in alone.operations] == [
+    assert [past_tense(operation) for operation in alone.operations] == [
         "process 0 wrote 1 at 0.001 s",
         "process 1 read null at 0.003 s",
         "process 0 found 3 instead of 7 at 0.005 s",

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential import SequentialByValue
-from raftstorm.checkers.sequential.forced_order import Order, UnwrittenValue
+from raftstorm.checkers.sequential.forced_order import ForcedOrder, UnwrittenValue
 from raftstorm.checkers.sequential.steps import steps
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.sequential.histories import Row, brute_force, history, small_histories
@@ -126,7 +126,7 @@ def test_agrees_with_every_interleaving_on_many_seeds(recorded: History) -> None
 @given(small_histories)
 def test_saturation_refutes_only_what_is_refutable(recorded: History) -> None:
     try:
-        refuted = Order(steps(recorded.operations)).saturate(Budget()) is None
+        refuted = ForcedOrder(steps(recorded.operations)).saturate(Budget()) is None
     except UnwrittenValue:
         return
     assert not (refuted and brute_force(recorded.operations))

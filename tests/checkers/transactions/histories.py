@@ -80,9 +80,9 @@ def _step(word: str, registers: bool) -> Step:
     return ["r", key, [int(each) for each in what.split(",") if each]]
 
 
-def check_lists(txns: Iterable[Txn], promised: str = "strict-serializable") -> Result:
-    return ListAppend(promised).check(Recording(history(txns)), Budget())
+def check_lists(txns: Iterable[Txn], expected: str = "strict-serializable") -> Result:
+    return ListAppend(expected).check(Recording(history(txns)), Budget())
 
 
-def check_registers(txns: Iterable[Txn], promised: str = "strict-serializable", **options: bool) -> Result:
-    return RwRegister(promised, **options).check(Recording(history(txns)), Budget())
+def check_registers(txns: Iterable[Txn], expected: str = "strict-serializable", **options: bool) -> Result:
+    return RwRegister(expected, **options).check(Recording(history(txns)), Budget())

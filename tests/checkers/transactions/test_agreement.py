@@ -20,8 +20,8 @@ SERIAL = {"serializable": "", "strong-session-serializable": "process", "strict-
 WRITES = ("append", "w")
 
 
-def judge(history: History, write: str, promised: str = "strict-serializable") -> Result:
-    checker = ListAppend(promised) if write == "append" else RwRegister(promised)
+def judge(history: History, write: str, expected: str = "strict-serializable") -> Result:
+    checker = ListAppend(expected) if write == "append" else RwRegister(expected)
     return checker.check(Recording(history), Budget())
 
 

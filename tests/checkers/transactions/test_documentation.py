@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.transactions.isolation_levels import FORBIDS, IMPLIES, STRONGER, ruled_out
+from raftstorm.checkers.transactions.isolation_levels import FORBIDS, IMPLIES, WEAKER_LEVELS, ruled_out
 from tests.checkers.transactions.histories import Txn, check_lists, check_registers
 from tests.command import command
 from tests.paths import manual_page
@@ -72,7 +72,7 @@ def test_table_matches_the_lattice() -> None:
 
 
 def pairs(models: list[str], anomalies: list[str]) -> list[tuple[str, str]]:
-    assert set(models) <= set(STRONGER)
+    assert set(models) <= set(WEAKER_LEVELS)
     return list(zip(models, anomalies if len(anomalies) == len(models) else anomalies * len(models), strict=True))
 
 

@@ -43,8 +43,8 @@ def some(seed: int, write: str) -> History:
             return found
 
 
-def judge(recorded: History, write: str, promised: str = "strict-serializable") -> Result:
-    checker = ListAppend(promised) if write == "append" else RwRegister(promised)
+def judge(recorded: History, write: str, expected: str = "strict-serializable") -> Result:
+    checker = ListAppend(expected) if write == "append" else RwRegister(expected)
     return checker.check(Recording(recorded), Budget())
 
 

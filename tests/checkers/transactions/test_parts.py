@@ -216,7 +216,7 @@ def test_exhausted_budget_raises() -> None:
 
 def test_incomplete_cycle_search_is_never_valid(monkeypatch: pytest.MonkeyPatch) -> None:
     """Of what was not tried nothing is known; what is there all the same still counts."""
-    monkeypatch.setattr(cycles, "MOST_PARTS", 0)
+    monkeypatch.setattr(cycles, "MAX_COMPONENTS", 0)
     skew, single = parse("0 0-9 rx ay1; 1 0-9 ry ax1"), parse("0 0-9 ax1 ay1; 1 0-9 rx1 ry")
     result = check_lists(skew, "consistent-view")
     assert result.verdict is Verdict.UNKNOWN

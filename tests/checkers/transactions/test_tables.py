@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.checkers.transactions.isolation_levels import STRONGER, canonical_model, not_ruled_out, ruled_out
+from raftstorm.checkers.transactions.isolation_levels import WEAKER_LEVELS, canonical_model, not_ruled_out, ruled_out
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, parse
 
@@ -155,8 +155,8 @@ def test_registers(text: str, anomalies: dict[str, int]) -> None:
         ("0 0-9 ax1 rx", "read-committed", Verdict.VALID, ["internal"]),
     ],
 )
-def test_allowed_anomalies_are_listed_separately(text: str, promised: str, verdict: Verdict, beside: list[str]) -> None:
-    result = check_lists(parse(text), promised)
+def test_allowed_anomalies_are_listed_separately(text: str, expected: str, verdict: Verdict, beside: list[str]) -> None:
+    result = check_lists(parse(text), expected)
     assert result.verdict is verdict
     assert [anomaly["kind"] for anomaly in result.details["beside"]] == beside
     assert bool(result.anomalies) == (verdict is Verdict.INVALID)
@@ -237,4 +237,4 @@ def test_models_that_an_anomaly_leaves(anomaly: str, left: set[str]) -> None:
 def test_ruling_out_a_level_rules_out_stronger_ones() -> None:
     for anomaly in ("G0", "G1b", "internal", "lost-update", "G-single-process", "G2-item"):
         found = ruled_out([anomaly])
-        assert all(model in found for model, weaker in STRONGER.items() if found & set(weaker))
+        assert all(model in found for model, weaker in WEAKER_LEVELS.items() if found & set(weaker))

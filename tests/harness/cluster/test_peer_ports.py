@@ -163,5 +163,5 @@ def test_one_bypass_outweighs_effective_partitions(evidence: dict[str, Any]) -> 
         for details in ({}, evidence)
     ]
     history: Any = SimpleNamespace(nemesis=events)
-    result = FaultCoverage().check(Recording(history, asked_faults=["partition"]), Budget())
+    result = FaultCoverage().check(Recording(history, requested_faults=["partition"]), Budget())
     assert (result.verdict, result.reason) == (Verdict.UNKNOWN, "traffic bypassed a partition: via port 9")
