@@ -134,7 +134,7 @@ def _register(name: str, about: str, *functions: str, **fields: Any) -> Model:
 
 
 def _transactions(name: str, about: str, create: Callable[..., Checker]) -> Model:
-    fields: dict[str, Any] = {"accept": accept_null, "promising": create, "raw_responses": True}
+    fields: dict[str, Any] = {"accept": accept_null, "checker_for_level": create, "raw_responses": True}
     return Model(name=name, about=about, functions=("txn",), checker=lambda initial: create(), **fields)
 
 

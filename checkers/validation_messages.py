@@ -27,4 +27,5 @@ def describe_validation_error(error: Exception) -> str:
         return str(error)
     expected, got, name = wrong.groups()
     wanted = " or ".join(_TYPE_NAMES.get(each, each) for each in expected.split(" | ") if each != "null")
-    return f"{name.split('[')[0]!r} must be {wanted}, not {_TYPE_NAMES.get(got, got)}"
+    given = "a decimal number" if got == "float" else _TYPE_NAMES.get(got, got)
+    return f"{name.split('[')[0]!r} must be {wanted}, not {given}"

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Final
 
-from raftstorm.checkers.text_encoding import NotText, text_of
+from raftstorm.checkers.text_encoding import NotText, decode_text
 from raftstorm.harness.errors import BadInput
 
 MB: Final = 1_000_000
@@ -91,7 +91,7 @@ class TomlFile:
 def read_toml(what: str, path: str, max_mb: int = MAX_MB) -> TomlFile:
     """Read and parse a file. `what` describes it in errors, as in "The schedule". Raises BadInput."""
     try:
-        text = _normalize_newlines(text_of(_read_limited(Path(path), max_mb)))
+        text = _normalize_newlines(decode_text(_read_limited(Path(path), max_mb)))
         if deep := next((match for match in _TOKEN.finditer(text) if match["deep"]), None):
             line = text.count("\n", 0, deep.start()) + 1
             raise BadInput(f"{what} {path} has a key of more than {MAX_KEY_PARTS} parts at line {line}.")

@@ -67,7 +67,7 @@ def read(
     `order` is "lines" or "time" and decides which counts if the two conflict. By default, both are checked."""
     data = strip_ci_prefixes(to_utf8(data))
     name = detect_format(data) if format == AUTO else format
-    if format == AUTO and name == ELLE_EDN and not options.get("of_elle", True):
+    if format == AUTO and name == ELLE_EDN and not options.get("elle_conventions", True):
         name = JEPSEN_EDN
     if name not in READERS:
         raise UnknownFormat(f"There is no format named {name!r}: {suggest(name, (AUTO, *READERS))}")

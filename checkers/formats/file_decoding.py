@@ -74,7 +74,7 @@ def _decompress(data: bytes) -> bytes:
         with gzip.GzipFile(fileobj=io.BytesIO(data)) as packed:
             while piece := packed.read(_CHUNK_BYTES):
                 unpacked.write(piece)
-                if unpacked.report_progress() > MAX_BYTES:
+                if unpacked.tell() > MAX_BYTES:
                     raise _too_large("the decompressed file")
     except (EOFError, OSError, zlib.error):
         raise HistoryError(1, "the gzip data is corrupt or truncated") from None

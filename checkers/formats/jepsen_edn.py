@@ -21,8 +21,8 @@ def read_jepsen_edn(data: bytes, **options: Unpack[ReadOptions]) -> History:
 
 def read_edn_events(data: bytes, required: Sequence[str], **options: Unpack[ReadOptions]) -> History:
     """Raises HistoryError. A file that spells null as :nil, as export.py does, declares it to be a value."""
-    if options.get("nil_reads_say_nothing") is None and _EXPLICIT_NIL.search(data):
-        options["nil_reads_say_nothing"] = False
+    if options.get("ignore_nil_reads") is None and _EXPLICIT_NIL.search(data):
+        options["ignore_nil_reads"] = False
     json_lines = transcode_large(data)
     if json_lines is not None:
         history = decode_standard_lines(json_lines, **options)

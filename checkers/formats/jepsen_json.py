@@ -31,7 +31,7 @@ def json_records(data: bytes) -> list[Record]:
 def history_from_json(records: Sequence[Record], **options: Unpack[ReadOptions]) -> History:
     first = next((record for record in records if record.process != NEMESIS), None)
     completions_only = first is not None and first.type != "invoke" and is_transaction(first.value, ELLE_STEPS)
-    if completions_only and options.get("of_elle", True):
+    if completions_only and options.get("elle_conventions", True):
         return elle_history(records, **options)
     return build_history(records, **options)
 

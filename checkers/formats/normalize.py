@@ -34,4 +34,4 @@ def build_history(records: Sequence[Record], **options: Unpack[ReadOptions]) -> 
     else:
         records = normalize_transactions(extract_keys(records, options.get("keyed")))
     history = HistoryBuilder(verbatim=options.get("verbatim", False)).history(records).with_remark(remark)
-    return apply_nil_meaning(history, options.get("nil_reads_say_nothing"))
+    return apply_nil_meaning(history, options.get("ignore_nil_reads"))

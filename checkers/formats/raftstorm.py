@@ -29,7 +29,7 @@ SAMPLE_SIZE: Final = 100
 
 def read_raftstorm(data: bytes, **options: Unpack[ReadOptions]) -> History:
     """Raises HistoryError. A truncated last line is dropped and sets `History.cut`."""
-    options["nil_reads_say_nothing"] = bool(options.get("nil_reads_say_nothing"))  # this format defines null
+    options["ignore_nil_reads"] = bool(options.get("ignore_nil_reads"))  # this format defines null
     cut = False
     if is_json_lines(data):
         _reject_long_lines(data)
@@ -70,7 +70,7 @@ def decode_standard_lines(data: bytes, **options: Unpack[ReadOptions]) -> Histor
         for event in lazy.longer_than(2 * MAX_DEPTH):
             reject_deep(history.line_of(event.index), [event.value])
     history = note_backward_times(history).with_remark(unused_fields_remark(unknown))
-    return apply_nil_meaning(history, options.get("nil_reads_say_nothing"))
+    return apply_nil_meaning(history, options.get("ignore_nil_reads"))
 
 
 def _unknown_fields(data: bytes, history: History) -> Collection[str]:

@@ -67,7 +67,7 @@ class LeaseTimes:
 
         def describe() -> Description:
             text = (
-                f"process {before.process} asked for the lock {at(before.invoke.time)} and was given it with the token "
+                f"process {before.process} asked for the lock {at(before.invoke.time)} and acquired it with the token "
                 f"{value(before.value)}, and by {completed_ns(witness) / 1e9:.3f} s process {after.process} "
                 "had it with "
                 f"the token {value(after.value)}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had released "

@@ -75,12 +75,12 @@ def test_null_padded_actual_is_rejected() -> None:
 @pytest.mark.parametrize(
     ("data", "line", "why"),
     [
-        (GOOD + b"{}\n", 4, "not an event: it has no 'index'"),
-        (GOOD + b"{}", 4, "not an event: it has no 'index'"),
+        (GOOD + b"{}\n", 4, "not an event: the field 'index' is missing"),
+        (GOOD + b"{}", 4, "not an event: the field 'index' is missing"),
         (
             GOOD.replace(b'"time":1,', b'"time":1.5,'),
             2,
-            "not an event: 'time' takes a whole number, and was given a number",
+            "not an event: 'time' takes a whole number, not a number",
         ),
         (GOOD + b"junk\n", 4, "not an event: JSON is malformed: invalid character (byte 0)"),
         (GOOD + encode(event(7, "invoke", 2)), 4, "index 7 should be 3"),

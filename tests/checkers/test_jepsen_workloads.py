@@ -88,7 +88,7 @@ def test_as_jepsen_writes_them(model: str, operations: list[Op], verdict: str, k
     [
         ("long-fork", Op(0, "txn", "[[:append 0 1]]", "[[:append 0 1]]"), "a transaction is a list of"),
         ("long-fork", Op(0, "cas", "[1 2]", "[1 2]"), "the long-fork model has no operation 'cas', only txn"),
-        ("causal-reverse", Op(1, "read", "nil", "5"), "a read shows a list of what was inserted, not 5"),
+        ("causal-reverse", Op(1, "read", "nil", "5"), "a read must return a list of inserted values, not 5"),
         ("monotonic", Op(0, "txn", "[[:append 0 1]]", "[[:append 0 1]]"), "a transaction is a list of"),
     ],
 )

@@ -105,7 +105,7 @@ def test_nemesis(asked: str, kinds: tuple[str, ...]) -> None:
         ({"system": "rafd"}, r"did you mean 'raft'\?"),
         ({"nodes": 0}, "--nodes takes 1 to"),
         ({"nodes": 99}, "--nodes takes 1 to"),
-        ({"nodes": "five"}, "'nodes' takes a whole number, and was given text in quotes"),
+        ({"nodes": "five"}, "'nodes' must be an integer, not a string"),
         ({"concurrency": "0"}, "Invalid concurrency"),
         ({"concurrency": "two"}, "Invalid concurrency"),
         ({"time-limit": 0}, "--time-limit takes 1 s or more"),

@@ -75,6 +75,4 @@ def test_an_option_of_the_wrong_kind_is_told_with_its_file(tmp_path: Path) -> No
     path.write_text("workload = 'register'\nseed = 1.5\n")
     with pytest.raises(BadInput) as raised:
         load_file(str(path))
-    assert (
-        str(raised.value) == f"The experiment {path} is invalid: 'seed' takes a whole number, and was given a number."
-    )
+    assert str(raised.value) == f"The experiment {path} is invalid: 'seed' must be an integer, not a decimal number."

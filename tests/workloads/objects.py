@@ -7,8 +7,8 @@
 | forgets-sessions | a command that is sent again has its effect again |
 | gives-held-locks | every fourth acquire of a held lock is granted |
 | takes-any-token | a release shows any token it likes |
-| repeats-ids | every tenth id was given out before |
-| repeats-tokens | every third token may be one that was given out before |
+| repeats-ids | every tenth id was issued before |
+| repeats-tokens | every third token may be one that was issued before |
 | half-transactions | of every tenth transaction the last step is left out |
 | keeps-refused | what a refused transaction wrote before its condition stays |
 | old-snapshots | every tenth transaction reads what was there some transactions ago |

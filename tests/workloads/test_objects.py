@@ -34,7 +34,9 @@ from raftstorm.workloads.watch import WORKLOAD as WATCH
 from tests.harness.generator.simulation import simulate
 from tests.workloads.runs import NODES, OPTIONS, Run
 
-MUTEX = replace(A_LONG_MUTEX, operations=lambda *_: LockGenerator(after_unknown=None, busy_s=0.2, mortal=True))
+MUTEX = replace(
+    A_LONG_MUTEX, operations=lambda *_: LockGenerator(after_unknown=None, busy_s=0.2, released_on_crash=True)
+)
 """Whose holders are through soon."""
 ALL: list[Workload] = [
     SET,

@@ -19,7 +19,7 @@ from raftstorm.checkers.checker import Checker, Recording
 from raftstorm.checkers.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
-from raftstorm.checkers.validation_messages import plainly
+from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -133,7 +133,9 @@ def parse_options(run: Mapping[str, Any]) -> Experiment:
     try:
         return msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
-        raise BadInput(f"run.json was written by {writer}, and its options are not valid: {plainly(error)}.") from error
+        raise BadInput(
+            f"run.json was written by {writer}, and its options are not valid: {describe_validation_error(error)}."
+        ) from error
 
 
 def run_checkers(
@@ -151,9 +153,9 @@ def run_checkers(
         UnhandledExceptions(),
         Availability(
             {workload.name: workload.owns for workload in workloads},
-            least_share=None if experiment.least_served is None else experiment.least_served / 100,
+            min_share=None if experiment.least_served is None else experiment.least_served / 100,
             longest_gap_s=experiment.longest_gap,
-            longest_recovery_s=experiment.longest_recovery,
+            max_recovery_s=experiment.longest_recovery,
         ),
         *own_checkers(experiment),
     ]

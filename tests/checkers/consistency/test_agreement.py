@@ -46,7 +46,7 @@ def compare(rng: random.Random, shape: dict[str, Any]) -> None:
     history, restarts = with_nodes(drawn(rng, **shape), rng)
     expected = Brute(history, restarts).holds()
     graded = grade(history, "stale", None, restarts, Budget())
-    doubtful = graded.record is not None and graded.record.ambiguous
+    doubtful = graded.reads_from is not None and graded.reads_from.ambiguous
     for level, holds in expected.items():
         finding = graded.findings[level]
         if finding.holds is None:
@@ -99,11 +99,11 @@ def test_counterexamples_are_true_and_minimal(shape: dict[str, Any], rng: random
     graded = grade(history, "stale", None, restarts, Budget())
     for level in (*SESSION_GUARANTEES, Level.CAUSAL, Level.SEQUENTIAL):
         for anomaly in graded.findings[level].anomalies:
-            if anomaly.kind.startswith("not-") and graded.record is not None and not graded.record.ambiguous:
+            if anomaly.kind.startswith("not-") and graded.reads_from is not None and not graded.reads_from.ambiguous:
                 assert not Brute(only(history, anomaly.operations), restarts).holds()[level]
                 broken = Level(anomaly.kind.removeprefix("not-").replace("-", " "))
                 if broken in (*SESSION_GUARANTEES, Level.CAUSAL):
-                    _is_minimal(graded.record, broken, anomaly.operations)
+                    _is_minimal(graded.reads_from, broken, anomaly.operations)
 
 
 def _is_minimal(record: ReadsFrom, level: Level, invocations: Sequence[int]) -> None:

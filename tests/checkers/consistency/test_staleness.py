@@ -162,7 +162,7 @@ def test_the_summary_counts_fresh_reads_too() -> None:
     worst: Operation = record.steps[found[0].read].operation
     assert worst.invoked in numbers["worst"]["operations"]
     assert numbers["worst"]["text"] == (
-        "process 2 read null from x at 0.303 s, 300.0 ms after that had certainly been replaced, with 1 later write to "
+        "process 2 read null from x at 0.303 s, 300.0 ms after it was overwritten, with 1 later write to "
         "it in effect; the first of them: process 0 wrote 1 to x at 0.002 s"
     )
 

@@ -332,7 +332,7 @@ def judged(rows: list[Row], *guaranteed: Level) -> Result:
 
 
 @pytest.mark.parametrize(
-    ("rows", "promised", "verdict", "more"),
+    ("rows", "guaranteed", "verdict", "more"),
     [
         ([(0, "w", "x", 1), (1, "r", "x", 1)], [LINEARIZABLE], Verdict.VALID, False),
         ([(0, "w", "x", 1), (1, "r", "x", 1)], [MR], Verdict.VALID, True),

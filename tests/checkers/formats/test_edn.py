@@ -60,7 +60,7 @@ def test_lines_of_elements() -> None:
     [
         ("[1\n 2", 2, "expected ] before the end of the input"),
         ("[1\n 2)", 2, "expected ], found )"),
-        ("{:a\n 1 :b}", 1, "a map with a key that has no value"),
+        ("{:a\n 1 :b}", 1, "a map key has no value"),
         ('"\nopen', 1, "'\"\\nopen' is not EDN"),
         ("1\n12ab", 2, "'12ab' is not EDN"),
         ("[1]\n2", 2, "unexpected text after the end of the list"),

@@ -54,7 +54,9 @@ def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
 
 def test_anomaly_text() -> None:
     (anomaly,) = check(ExactlyOnce(), history(lost(0, "send", 5), send(3, 5), read(1, 5, 6, 5))).anomalies[:1]
-    assert anomaly.text == ("the request 5 was sent twice, and took effect twice: so process 1 read at 0.005 s")
+    assert anomaly.text == (
+        "the request 5 was sent twice, but took effect twice according to process 1's read at 0.005 s"
+    )
     assert anomaly.operations == [0, 2, 4]
 
 

@@ -100,7 +100,7 @@ def test_examples(steps: Any, plain: list[str], lease: list[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("steps", "mortal"),
+    ("steps", "released_on_crash"),
     [
         # An operation of unknown outcome is the process's last: the lock ends with it.
         ([acquire(0, 1), lost(0, "acquire"), acquire(1, 2)], []),
@@ -129,12 +129,12 @@ def test_anomaly_text() -> None:
     result = check(FencedLocks(), recorded)
     assert [(anomaly.text, anomaly.operations) for anomaly in result.anomalies] == [
         (
-            "process 0 held the lock with the token 1 from 0.001 s until its release at 0.004 s, and process 1 was "
-            "given it with the token 2 at 0.003 s",
+            "process 0 held the lock with the token 1 from 0.001 s until its release at 0.004 s, and process 1 "
+            "acquired it with the token 2 at 0.003 s",
             [0, 2],
         ),
         (
-            "the token 2 was given out to process 1 at 0.003 s, and process 0 had its release with the token 1 "
+            "the token 2 was issued to process 1 at 0.003 s, and process 0 had its release with the token 1 "
             "accepted at 0.005 s",
             [2, 4],
         ),

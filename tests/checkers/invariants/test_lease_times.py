@@ -58,7 +58,7 @@ def test_anomaly_text() -> None:
     [anomaly] = check(CHECKER, history(acquire(0, 1), acquire(1, 2), step_ns=STEP_NS)).anomalies
     assert anomaly.operations == [0, 2]
     assert anomaly.text == (
-        "process 0 asked for the lock at 0.000 s and was given it with the token 1, and by 0.300 s process 1 had it "
+        "process 0 asked for the lock at 0.000 s and acquired it with the token 1, and by 0.300 s process 1 had it "
         "with the token 2: a lease lasts at least 1 s, and nobody had released it"
     )
 

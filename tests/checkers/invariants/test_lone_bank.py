@@ -57,7 +57,7 @@ def test_the_read_that_shows_the_total_is_evidence() -> None:
     (anomaly,) = check(BankFromFile(), history(read(0, 5, 5, 0), read(1, 5, 5, 0), read(1, 5, 6, 0))).anomalies
     assert anomaly.operations == [0, 4]
     assert anomaly.text == (
-        'process 1 read {"a":5,"b":6,"c":0} at 0.005 s: 11 in all instead of 10, which process 0 had read at 0.001 s'
+        'process 1 read {"a":5,"b":6,"c":0} at 0.005 s: 11 in total instead of 10, which process 0 had read at 0.001 s'
     )
 
 

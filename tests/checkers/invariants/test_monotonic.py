@@ -68,8 +68,8 @@ def test_anomaly_text() -> None:
     (anomaly,) = check(Monotonic(), history(read(0, 2, "x"), read(1, 1, "x"))).anomalies
     assert anomaly.operations == [0, 2]
     assert anomaly.text == (
-        'no order of these reads lets every number grow: process 1 saw 1 of "x", and process 0 2; process 0\'s read '
-        "was answered at 0.001 s, before process 1's began at 0.002 s"
+        'in every order of these reads, some number decreases: process 1 saw 1 of "x", and process 0 2; '
+        "process 0's read returned at 0.001 s, before process 1's began at 0.002 s"
     )
 
 

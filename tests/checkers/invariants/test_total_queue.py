@@ -109,7 +109,7 @@ def test_loss_text() -> None:
     (anomaly,) = check(TotalQueue(), history(put(0, 1), EMPTY)).anomalies
     assert anomaly.operations == [0, 2]
     assert anomaly.text == (
-        "process 0's enqueue of 1 was acknowledged at 0.001 s, the element never came out, and process 9 found the "
+        "process 0's enqueue of 1 was acknowledged at 0.001 s, the element was never dequeued, and process 9 found the "
         "queue empty at 0.003 s"
     )
 

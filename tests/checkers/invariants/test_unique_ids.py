@@ -42,7 +42,7 @@ def test_examples(steps: Any, verdict: Verdict) -> None:
 
 def test_the_text_names_both_processes() -> None:
     (anomaly,) = check(UniqueIds(), history(*made(5, 5))).anomalies
-    assert anomaly.text == "process 0 was given the id 5 at 0.001 s, and process 1 was given it too at 0.003 s"
+    assert anomaly.text == "process 0 received the id 5 at 0.001 s, and process 1 received it too at 0.003 s"
     assert anomaly.operations == [0, 2]
 
 

@@ -32,7 +32,7 @@ def _moved(event: Any, index: int) -> Any:
     return msgspec.structs.replace(event, index=index)
 
 
-WITH_ZONES = "zones (Gibbons and Korach): 2 keys (every value that was seen has one writer)"
+WITH_ZONES = "zones (Gibbons and Korach): 2 keys (every observed value has one writer)"
 WITH_SEARCH = "just-in-time search (Wing and Gong, Lowe): 1 key (1 may have been written more than once)"
 
 

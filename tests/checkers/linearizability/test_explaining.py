@@ -58,6 +58,6 @@ def test_shrinking_budget_is_enforced() -> None:
 
     tries = ShrinkBudget.after(CheckCounter(Budget()), 10, Budget())
     assert not tries.run(hard, ())
-    assert not tries.sure
+    assert not tries.complete
     with pytest.raises(OutOfTime):
         any(tries.run(hard, ()) for _ in range(1_000))

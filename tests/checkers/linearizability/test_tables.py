@@ -52,13 +52,13 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         [(0, "w", 1, 0, 1), (1, "r", 9, 2, 3)],
         "read-of-never-written-value",
         [2],
-        "process 1 read 9 at 0.003 s, but nobody had written 9 by then",
+        "process 1 read 9 at 0.003 s, but no operation had written 9 by then",
     ),
     "true is not 1": (
         [(0, "w", 1, 0, 1), (1, "r", True, 2, 3)],
         "read-of-never-written-value",
         [2],
-        "process 1 read true at 0.003 s, but nobody had written true by then",
+        "process 1 read true at 0.003 s, but no operation had written true by then",
     ),
     "what failed": (
         [(0, "w", 1, 0, 1, "fail"), (1, "r", 1, 2, 3)],
@@ -106,14 +106,14 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         "cas-conflict",
         [2, 3],
         "process 1's compare-and-set from 1 to 2 (0.002 s to 0.005 s) and process 2's compare-and-set from 1 to 3 "
-        "(0.003 s to 0.004 s) both succeeded, though 1 was there once",
+        "(0.003 s to 0.004 s) both succeeded, though the register held 1 once",
     ),
     "in a circle": (
         [(1, "c", [1, 2], 2, 5), (2, "c", [2, 1], 3, 4)],
         "cas-circle",
         [0, 1],
         "process 1's compare-and-set from 1 to 2 (0.002 s to 0.005 s) and process 2's compare-and-set from 2 to 1 "
-        "(0.003 s to 0.004 s) all succeeded, each replacing what another one of them wrote",
+        "(0.003 s to 0.004 s) all succeeded, each replacing the value that another wrote",
     ),
     "refused a match": (
         [(0, "w", 1, 0, 1), (1, "m", [1, 2, 1], 2, 3)],
@@ -146,13 +146,14 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         [(0, "r", 0, 0, 1), (1, "w", 0, 2, 3, "fail")],
         "read-of-never-written-value",
         [0],
-        "process 0 read 0 at 0.001 s, but nobody had written 0 by then (if that is the initial value, use --initial 0)",
+        "process 0 read 0 at 0.001 s, but no operation had written 0 by then "
+        "(if that is the initial value, use --initial 0)",
     ),
     "replaced at the beginning": (
         [(0, "c", ["a b", 1], 0, 1)],
         "read-of-never-written-value",
         [0],
-        'process 0 replaced "a b" by 1 at 0.001 s, but nobody had written "a b" by then '
+        'process 0 replaced "a b" by 1 at 0.001 s, but no operation had written "a b" by then '
         "(if that is the initial value, use --initial '\"a b\"')",
     ),
     "replaced twice, written again since": (
@@ -165,7 +166,7 @@ INVALID: dict[str, tuple[list[Row], str, list[int], str]] = {
         "cas-conflict",
         [4, 5],
         "process 1's compare-and-set from 1 to 2 (0.004 s to 0.009 s) and process 2's compare-and-set from 1 to 3 "
-        "(0.005 s to 0.008 s) both succeeded, though 1 was there once from 0.004 s on",
+        "(0.005 s to 0.008 s) both succeeded, though the register held 1 once from 0.004 s on",
     ),
     "two reads that disagree, of what was written often": (
         [

@@ -77,7 +77,7 @@ def test_the_same_arrays_or_none(seed: int) -> None:
     for row in range(len(operations)):
         rows = np.array([row])
         try:
-            first, second = (int(column[0]) for column in operations.whole_values(rows))
+            first, second = (int(column[0]) for column in operations.integer_values(rows))
         except NonIntegerValue:
             assert seed % 3 == 2  # its line holds a -7
             continue

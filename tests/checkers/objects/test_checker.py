@@ -122,11 +122,11 @@ def test_every_model_is_available_by_name(model: str) -> None:
 
 
 def test_the_library_refuses_in_one_sentence() -> None:
-    with pytest.raises(BadInitial, match='cannot start with "x": --initial must be a whole number'):
+    with pytest.raises(BadInitial, match='cannot start with "x": --initial must be an integer'):
         check(History([]), "counter", initial="x")
     with pytest.raises(HistoryError, match="line 1: the counter model has no operation 'pop', only add, read"):
         check(history([(0, "pop", None, 1, 0, 1)]), "counter")
-    with pytest.raises(HistoryError, match="line 1: a counter has no add of 'x'"):
+    with pytest.raises(HistoryError, match="line 1: a counter does not support add of 'x'"):
         check(history([(0, "add", "x", "x", 0, 1)]), "counter")
 
 

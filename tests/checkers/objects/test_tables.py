@@ -188,7 +188,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [(0, "enqueue", 1, 1, 0, 1), (1, "dequeue", None, 9, 2, 3)],
         "element-from-nowhere",
         [2],
-        "process 1 dequeued 9 at 0.003 s, but nobody ever added 9",
+        "process 1 dequeued 9 at 0.003 s, but no operation ever added 9",
     ),
     "what failed": (
         "fifo-queue",
@@ -224,7 +224,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [*TWO_IN, (3, "dequeue", None, 9, 4, 5)],
         "lost-element",
         [0, 4],
-        f"process 3 dequeued 9 at 0.005 s, and nobody is known to have dequeued 7 before, {ORDER_OF_TWO}",
+        f"process 3 dequeued 9 at 0.005 s, and no known dequeue returned 7 before, {ORDER_OF_TWO}",
     ),
     "one unknown dequeue for two lost ones": (
         "fifo-queue",
@@ -354,7 +354,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         [(0, "add", 1, 1, 0, 1), (1, "read", None, [1, 1], 2, 3)],
         "seen-twice",
         [2],
-        "process 1 read [1,1] at 0.003 s, though a set has 1 once at most",
+        "process 1 read [1,1] at 0.003 s, though a set can contain 1 only once",
     ),
     "a set shows an element twice that was removed and added beside the read": (
         "set",
@@ -367,7 +367,7 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         ],
         "seen-twice",
         [2],
-        "process 1 read [1,2,1.0] at 0.009 s, though a set has 1 once at most",
+        "process 1 read [1,2,1.0] at 0.009 s, though a set can contain 1 only once",
     ),
     "two reads need two orders": (
         "set",
@@ -400,8 +400,8 @@ INVALID: dict[str, tuple[str, list[Row], str, list[int], str]] = {
         "held-twice",
         [0, 2],
         "process 0 acquired the lock (0.000 s to 0.001 s) and process 1 acquired the lock (0.002 s to "
-        "0.003 s), and nobody "
-        "can have released it in between",
+        "0.003 s), with no "
+        "possible release in between",
     ),
     "released by another": (
         "owner-mutex",
@@ -502,7 +502,7 @@ def test_initial_value_hint_is_correct(model: str, rows: Sequence[Row], hint: st
 def test_explanation_omits_later_operations() -> None:
     rows: list[Row] = [(0, "dequeue", None, 4, 0, 1), (0, "enqueue", 4, 4, 2, 3, "fail")]
     (anomaly,) = check_object("fifo-queue", operations(rows)).anomalies
-    assert anomaly.text.startswith("process 0 dequeued 4 at 0.001 s, but nobody had added 4 by then")
+    assert anomaly.text.startswith("process 0 dequeued 4 at 0.001 s, but no operation had added 4 by then")
     assert anomaly.details["also_told_of"] == []
 
 
@@ -524,7 +524,7 @@ def test_explanation_omits_later_operations() -> None:
     ],
 )
 def test_operations_that_an_object_does_not_have(model: str, row: Row) -> None:
-    with pytest.raises(NotOfModel, match="event 0: a "):
+    with pytest.raises(NotOfModel, match="event 0: "):
         check_object(model, operations([row]))
 
 
@@ -540,5 +540,5 @@ def test_operations_that_an_object_does_not_have(model: str, row: Row) -> None:
     ],
 )
 def test_initial_values_that_an_object_cannot_hold(model: str, initial: Any) -> None:
-    with pytest.raises(ValueError, match=r"a list|a whole|an object|null"):
+    with pytest.raises(ValueError, match=r"a list|an integer|an object|null"):
         check_object(model, (), initial)

@@ -182,10 +182,10 @@ def _without_reads(event: Event, rng: random.Random) -> Any:
 @pytest.mark.parametrize(
     ("value", "why"),
     [
-        (5, "the value of a transaction is a list of steps"),
-        ([["append", "x"]], 'a step of a transaction is ["append", key, value] or ["r", key, null]'),
-        ([["w", "x", 1]], 'a step of a transaction is ["append", key, value] or ["r", key, null]'),
-        ([[["append"], "x", 1]], 'a step of a transaction is ["append", key, value] or ["r", key, null]'),
+        (5, "the value of a transaction must be a list of steps"),
+        ([["append", "x"]], 'a transaction step must be ["append", key, value] or ["r", key, null]'),
+        ([["w", "x", 1]], 'a transaction step must be ["append", key, value] or ["r", key, null]'),
+        ([[["append"], "x", 1]], 'a transaction step must be ["append", key, value] or ["r", key, null]'),
         ([["r", "x", 7]], "a read of a list must return a list, not 7"),
     ],
 )

@@ -144,7 +144,7 @@ def test_registers(text: str, anomalies: dict[str, int]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "promised", "verdict", "beside"),
+    ("text", "expected", "verdict", "beside"),
     [
         ("0 0-9 rx ay1; 1 0-9 ry ax1", "serializable", Verdict.INVALID, []),
         ("0 0-9 rx ay1; 1 0-9 ry ax1", "snapshot-isolation", Verdict.VALID, ["G2-item"]),

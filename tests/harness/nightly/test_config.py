@@ -86,7 +86,7 @@ def test_paths_are_relative_to_the_file(folder: Path) -> None:
         ("seeds", "sedes", "line 2", "the top level has no 'sedes': did you mean 'seeds'?"),
         ('"6h"', '"6x"', "line 1", "'6x' is not a duration such as 90s, 30m, 6h, 1h30m or 90d."),
         ('"6h"', '"20s"', "line 1", "a 'budget' of 20s is too short for one run of deep, which takes at least 30s."),
-        ("seeds = 4", 'seeds = "4"', "line 2", "'seeds' takes a whole number, and was given text in quotes."),
+        ("seeds = 4", 'seeds = "4"', "line 2", "'seeds' must be an integer, not a string."),
         ("nodes", "nodez", f"{DEEP} 14)", "a cell has no 'nodez': did you mean 'nodes'?"),
         ("nodes = 3", "nodes = 90", f"{DEEP} 14)", "a cluster of 90 nodes is not supported: --nodes takes 1 to 15."),
         ('"kill"', '"kil"', f"{READS} 8)", "there is no fault named 'kil': did you mean 'kill'?"),

@@ -108,10 +108,10 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
         (f"{N1}{PINNED}adress = 1", "at [[host]] 1 (line 1): a host has no 'adress': did you mean 'address'?"),
         (
             f'{N1}{PINNED}{N2}{PINNED}port = "22"',
-            "at [[host]] 2 (line 5): 'port' takes a whole number, and was given text in quotes.",
+            "at [[host]] 2 (line 5): 'port' must be an integer, not a string.",
         ),
-        ('[[host]]\nname = "n1"', "at [[host]] 1 (line 1): it has no 'address'."),
-        ('[[host]]\naddress = "10.0.0.1"', "it has no 'name'."),
+        ('[[host]]\nname = "n1"', "at [[host]] 1 (line 1): the field 'address' is missing."),
+        ('[[host]]\naddress = "10.0.0.1"', "the field 'name' is missing."),
         ('[[host]]\nname = "a b"\naddress = "x"', "'name' takes letters, digits, '.', '_' and '-', not 'a b'."),
         ('[[host]]\nname = "n1"\naddress = "-oProxyCommand"', "'address' takes a host's name or its IP address"),
         (f"{N1}{PINNED}peer-port = 65536", "'peer-port' takes 1 to 65535, not 65536."),
