@@ -22,6 +22,8 @@ NEMESIS: Final = "nemesis"
 """The `process` of events about faults."""
 LOAD: Final = "load"
 """A nemesis event that sets the total request rate to `value["per_second"]`; null means unlimited."""
+FINAL_RESTART: Final = "final-restart"
+"""A nemesis event for the crash and restart of all nodes after the final reads. It is not a fault."""
 NOTE: Final = "note"
 """A nemesis event that carries a user's note in `value["text"]`."""
 

@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.crash_reports import MAX_LINES, parse_crash
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -74,12 +75,19 @@ class NodeLogs:
         patterns = [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
         any_of = re.compile("|".join(f"(?:{pattern})" for pattern in self.patterns.values()) or r"(?!)")
         ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
-        for number, line in enumerate(log.splitlines(), 1):
+        lines, reported_through = log.splitlines(), 0
+        for number, line in enumerate(lines, 1):
+            if number <= reported_through:
+                continue
             if any_of.search(line) and line.strip() not in refusals and not any(p.search(line) for p in ignored):
                 name = next(name for name, pattern in patterns if pattern.search(line))
+                text = f"{node}, line {number} of its log: {line[:300]}"
+                if crash := parse_crash(lines[number - 1 : number + MAX_LINES]):
+                    reported_through = number + crash.lines - 1
+                    text = f"{node} failed at {crash.location} with {crash.error[:300]} (line {number} of its log)"
                 yield Anomaly(
                     kind="node-failed",
-                    text=f"{node}, line {number} of its log: {line[:300]}",
+                    text=text,
                     details={"node": node, "line": number, "pattern": name},
                 )
 

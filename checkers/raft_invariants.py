@@ -66,6 +66,14 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     "leaders-count-what-is-durable": _invariant(
         "a leader counts itself for an entry only once its own disk has it", "Ongaro's dissertation, 10.2.1"
     ),
+    "data-survives-a-restart": _invariant(
+        "a cluster serves everything it acknowledged after all nodes have crashed and restarted", "Raft paper, figure 2"
+    ),
+    "disk-faults-stop-the-node": _invariant(
+        "a node stops when a sync fails, and does not start from damaged or unreadable files",
+        "fault reference",
+        APPLICATION,
+    ),
     # Replication
     "logs-match": _invariant(
         "logs that share an entry's index and term are identical up to that entry", "Raft paper, figure 3, log matching"
@@ -163,6 +171,15 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     "retries-take-effect-once": _invariant(
         "a retried command takes effect once and gets its original response", "Ongaro's dissertation, 6.3", APPLICATION
     ),
+    "commands-execute-once": _invariant(
+        "a command without a session takes effect at most once for each request", "client protocol", APPLICATION
+    ),
+    "requests-get-responses": _invariant(
+        "a request gets exactly one response once its outcome is known or its timeout has passed",
+        "client protocol",
+        APPLICATION,
+    ),
+    "responses-follow-the-protocol": _invariant("every kind of request has its documented result", "client protocol"),
     "reads-tell-their-index": _invariant(
         "a read reports the index that the serving node has applied", "client protocol", APPLICATION
     ),
@@ -251,6 +268,19 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     "reads-are-answered": _invariant("without faults, reads are served", "Raft paper, section 8"),
     "leaders-stay": _invariant("without faults, the leader does not change", "Raft paper, 5.6"),
     "nodes-keep-running": _invariant("a node does not panic or crash on its own", "node protocol"),
+    # Quiescence
+    "requests-are-served": _invariant("without faults, every kind of request is served", "client protocol"),
+    "work-is-finished": _invariant(
+        "in an idle cluster, every write, membership change and transfer has finished or been abandoned",
+        "Raft paper, section 2",
+    ),
+    "deadlines-expire": _invariant("every time to live ends once it has passed", "client protocol", APPLICATION),
+    "resources-are-released": _invariant(
+        "an idle node holds no queued work, and no log beyond what it is configured to retain",
+        "Raft paper, section 7",
+        CONVENTIONS,
+    ),
+    "idle-clusters-are-quiet": _invariant("an idle cluster exchanges only heartbeats", "Raft paper, 5.2", CONVENTIONS),
 }
 
 

@@ -18,7 +18,7 @@ THROUGHPUT: Final = "throughput"
 """The only metric for which higher is better."""
 RECOVERY: Final = "first write after "
 FAILOVER: Final = "failover"
-_CLIENT_PHASES: Final = ("main", "healing", "final reads")
+_CLIENT_PHASES: Final = ("main", "healing", "final reads", "reads after restart")
 
 
 def extract_metrics(verdict: Mapping[str, Any]) -> dict[str, float]:

@@ -16,10 +16,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from math import inf
 
 from raftstorm.checkers.consistency.operation_text import past_perfect, past_tense
 from raftstorm.checkers.consistency.reads_from import is_write
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.sequential.steps import Step
 from raftstorm.checkers.verdict import Anomaly
@@ -39,29 +40,32 @@ class QuietPeriod:
 
     after: int
     settled: bool
+    restart: float = inf
+    """The index of the final restart. Each process has a final read before it and one after it."""
 
 
 def find_quiet_period(history: History) -> QuietPeriod:
-    last = max((event.index for event in history.nemesis), default=-1)
+    last = max((event.index for event in history.nemesis if event.f != FINAL_RESTART), default=-1)
+    restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), inf)
     healed = max((event.index for event in history.nemesis if _healed(event)), default=None)
     for operation in history.operations:
         if operation.f not in READS and operation.outcome is not EventType.FAIL:
             last = max(last, operation.invoked, -1 if operation.completion is None else operation.completion.index)
-    return QuietPeriod(last, last == healed)
+    return QuietPeriod(last, last == healed, restart)
 
 
 def _healed(event: Event) -> bool:
     return event.f == "heal" and event.type is EventType.OK
 
 
-def check_convergence(steps: Sequence[Step], quiet: int, initial: bytes) -> Convergence:
+def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes) -> Convergence:
     """Checks the final reads. `steps` holds the writes and the reads of one mode."""
-    final: dict[tuple[str | None, int], Step] = {}
+    final: dict[tuple[str | None, int, bool], Step] = {}
     for step in steps:
-        if not is_write(step) and step.operation.invoked > quiet:
-            final[step.key, step.operation.process] = step
+        if not is_write(step) and step.operation.invoked > quiet.after:
+            final[step.key, step.operation.process, step.operation.invoked > quiet.restart] = step
     by_key: dict[str | None, list[Step]] = {}
-    for (key, _), step in final.items():
+    for (key, _, _), step in final.items():
         by_key.setdefault(key, []).append(step)
     writes: dict[str | None, list[Step]] = {key: [] for key in by_key}
     for step in steps:

@@ -21,7 +21,7 @@ from raftstorm.checkers.consistency.refute import (
     cycle_within_key,
 )
 from raftstorm.checkers.consistency.write_order import Cycle
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.sequential.steps import INITIAL, Step, encode, steps
@@ -30,7 +30,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 LevelResults = dict[Level, LevelResult]
 
 _REGISTER: Final = (*READS, "write", "put", "cas")
-_RESTARTING_FAULTS: Final = ("kill", "power", "memory", "disk", "replace")
+_RESTARTING_FAULTS: Final = ("kill", "power", "memory", "disk", "replace", FINAL_RESTART)
 """Faults that stop servers, and start them again at their end."""
 _NULL: Final = b"null where null is not the initial value"
 
@@ -204,7 +204,7 @@ def _ambiguity(reads_from: ReadsFrom) -> LevelResult | None:
 
 def _eventual(history: History, reads_from: ReadsFrom) -> LevelResult:
     quiet = find_quiet_period(history)
-    found = check_convergence(reads_from.steps, quiet.after, INITIAL)
+    found = check_convergence(reads_from.steps, quiet, INITIAL)
     if not found.final_reads:
         return LevelResult(None, "no read was invoked after the last write and the last fault")
     if found.anomalies and not quiet.settled:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.failover import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
@@ -37,6 +38,9 @@ class Availability:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         operations = recording.history.operations
+        restart = next((event.index for event in recording.history.nemesis if event.f == FINAL_RESTART), None)
+        if restart is not None:  # the harness stops all nodes and clients there, which is no outage
+            operations = [operation for operation in operations if operation.invoked < restart]
         end_ns = max((done_ns(op) for op in operations), default=0)
         width = width_s(end_ns)
         groups = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}

@@ -95,6 +95,12 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option(
     "--keep", is_flag=True, default=None, help="Leave the cluster up, and print how to open a shell on each node."
 )
+@click.option(
+    "--final-restart/--no-final-restart",
+    default=None,
+    help="After the final reads, crash and restart all nodes and read again.  "
+    "[default: in the simulator, and when random faults include kill, restart, power or disk]",
+)
 @click.option("--tcpdump", is_flag=True, default=None, help="Capture the nodes' network traffic (docker, ssh).")
 @click.option(
     "--steered",

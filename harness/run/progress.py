@@ -21,7 +21,7 @@ from raftstorm.results.sanitize import for_terminal, printable
 
 REFRESH_S = 0.25
 RATE_OVER_S = 2.0
-SERVING = ("main", "healing", "final reads")
+SERVING = ("main", "healing", "final reads", "reads after restart")
 """Phases in which clients can reach nodes. In other phases a rate, a leader and faults would be misleading."""
 
 

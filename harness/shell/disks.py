@@ -234,12 +234,12 @@ class ShellDisks(CorruptibleDisks):
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
         await _check_disk_used(node)
         reads = failure is DiskFailure.READS
-        killed = await self._kill(node) if reads else {}
+        process = await self._kill(node) if reads else {"pid": await node_pid(self._system, node)}
         _, probe = await ask(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise FaultError(f"{node.name}: a process met {probe[step]} at a {step}, not {error}")
-        return {**killed, "probe": probe, **(await self._try_start(node) if reads else {})}
+        return {**process, "probe": probe, **(await self._try_start(node) if reads else {})}
 
     async def _durable(self, node: Node) -> Sequence[SyncedFile]:
         [response] = await ask(node, {"do": "files"})

@@ -263,8 +263,6 @@ class SimulatedDisks(_MachineFaults):
             machine.damaged = True
             starts = machine.start()
             details[machine.name] = {"file": damage.file, "byte": damage.byte, "starts": starts}
-            if starts:
-                machine.say(f"CRITICAL storage: started from a disk that was harmed ({corruption}): {damage.file}")
         return _evidence(details, problems)
 
     async def repair(self, names: Collection[str]) -> Evidence:

@@ -167,7 +167,12 @@ class ClientPort:
 
     def closed_by_client(self, connection: int) -> None:
         if self._connections.pop(connection, None) is not None:
-            self._machine.give(lambda node, clocks: node.client_closed(connection))
+            self._machine.give(lambda node, clocks: self._notify_closed(node, connection))
+
+    def _notify_closed(self, node: Any, connection: int) -> Any:
+        if (checker := self._machine._context.safety.application) is not None:
+            checker.on_close(node, connection)
+        return node.client_closed(connection)
 
     def reply(self, connection: int, response: dict[str, Any]) -> None:
         side = self._connections.get(connection)

@@ -9,7 +9,7 @@ node. Most types are structural, so that the bundled node's own objects can be p
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from random import Random
@@ -199,6 +199,14 @@ class Committed(NamedTuple):
     time: int
 
 
+class Problem(NamedTuple):
+    """A violation of the invariant `rule` in a cluster that should be at rest."""
+
+    rule: str
+    node: str
+    what: str
+
+
 class Observations(Protocol):
     """Receives what a node does, before the node acts on it."""
 
@@ -236,6 +244,10 @@ class ApplicationChecker(Protocol):
     def on_commit(self, entry: Any, now: int) -> None: ...
     def on_snapshot(self, node: str, snapshot: Any) -> None: ...
     def on_response(self, node: str, applied: int, connection: int, response: dict[str, Any]) -> None: ...
+    def on_close(self, node: Any, connection: int) -> None: ...
+
+    def find_leftovers(self, node: Any, read_files: Callable[[], Mapping[str, bytes]]) -> Iterable[Problem]:
+        """Returns what the node holds although it should have released it in an idle cluster."""
 
 
 # Effects

@@ -6,6 +6,7 @@ at the step that causes it, and the cost of a step does not grow with the run.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import blake2b
 from math import inf
@@ -90,6 +91,8 @@ class Safety:
         """The candidate and term of each election that a leadership transfer started."""
         self.transfers: dict[str, tuple[int, float]] = {}
         """The term and monotonic start time of each leader's last transfer."""
+        self.sent: Counter[tuple[str, str]] = Counter()
+        """The number of messages by sender and kind."""
         self.installed = 0
         """The number of snapshots that followers have installed."""
         self._entries: dict[tuple[int, int], tuple[int, int | None, bytes]] = {}
@@ -192,6 +195,7 @@ class Safety:
 
     def on_send(self, sender: str, to: str, message: Any) -> None:
         message = self._summarize(message)
+        self.sent[sender, message.kind] += 1
         self.rules.on_send(sender, to, message)
         if message.transfer:
             self.hand_overs.add((sender, message.term))

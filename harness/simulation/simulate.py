@@ -1,6 +1,6 @@
 """Runs one experiment in virtual time, in one process and from one seed.
 
-    choose the swarm -> start -> wait for a leader -> clients and faults -> heal -> final reads -> quiet period
+    choose the swarm -> start -> wait for a leader -> clients and faults -> heal -> final reads -> final checks
 
 The coordinator is the same as in real runs. Each invariant violation becomes a `Finding`, and a safety violation ends
 the run at once.
@@ -33,6 +33,7 @@ from raftstorm.harness.run.driver.coordinator import (
     Interrupted,
     wait_leader,
 )
+from raftstorm.harness.run.driver.final_restart import RestartFailed
 from raftstorm.harness.run.driver.final_states import States
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
@@ -40,6 +41,7 @@ from raftstorm.harness.script import Script
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
+from raftstorm.harness.simulation.final_checks import FinalChecks
 from raftstorm.harness.simulation.implementations import open_implementation, restrict_faults, supported_kinds
 from raftstorm.harness.simulation.interface import (
     Implementation,
@@ -168,6 +170,8 @@ class Simulation:
             self._find("safety", rule, text, **details)
             for machine in self.cluster.machines.values():
                 machine.write_down()
+        except RestartFailed as error:
+            self._find("liveness", "data-survives-a-restart", str(error))
         except CannotRun as error:
             self._find("liveness", "somebody-is-elected", str(error))
         except HealFailed as error:
@@ -195,14 +199,35 @@ class Simulation:
         self.conductor = coordinator = Coordinator(
             self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
         )
-        await coordinator.run()
+        await self._run_with_final_checks(coordinator)
+        liveness_task.cancel()
+        monitor.stop()
+
+    async def _run_with_final_checks(self, coordinator: Coordinator) -> None:
+        experiment = self._plan.experiment
+        # A drift bound of the user's choice can make leases shorter than the heartbeat interval.
+        lease_reads = "leases" in self._implementation.features and experiment.drift_bound is None
+        report = partial(self._find, "quiescence")
+        checks = FinalChecks(self.cluster, report, self.outcome.findings, lease_reads=lease_reads)
+
+        async def before_restart() -> bool:
+            self._check_caught_up(coordinator)
+            with self._phase("peace"):
+                await self._check_quiet_period()
+            with self._phase("probing"):
+                await checks.before_restart()
+            return not self.outcome.findings
+
+        await coordinator.run(before_restart)
+        if coordinator.restarted:
+            self._check_caught_up(coordinator)
+        with self._phase("coming to rest"):
+            await checks.after_restart(restarted=coordinator.restarted)
+
+    def _check_caught_up(self, coordinator: Coordinator) -> None:
         if not coordinator.caught_up:
             what = "not every node has caught up with what is committed, long after all faults ended"
             self._find("liveness", "everybody-catches-up", what)
-        with self._phase("peace"):
-            await self._check_quiet_period()
-        liveness_task.cancel()
-        monitor.stop()
 
     def _on_status(self, status: bytes) -> None:
         """Records a polled node status and reports progress."""

@@ -51,6 +51,10 @@ class GroupCommit:
         """Returns the monotonic time by which `flush` must be called. Only injected bugs need a timer."""
         return _NEVER
 
+    @property
+    def backlog(self) -> int:
+        return len(self._queue) + len(self._written) + (self._replacing is not None)
+
     def start(self) -> list[Effect]:
         """Writes and syncs the first batch. Recovered data may not be durable until that sync completes."""
         return [self._storage.write(), self._sync()]

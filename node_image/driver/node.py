@@ -141,6 +141,10 @@ class Node:
             return _NEVER
         return min(self.raft.deadline(), self.replica.deadline(), self._log.deadline(), self._tracer.deadline())
 
+    def backlog(self) -> dict[str, int]:
+        """Counts the work that the node has queued. All counters are zero in a healthy, idle cluster."""
+        return {**self.raft.backlog(), **self.replica.backlog(), "unwritten batches": self._log.backlog}
+
     # Ready processing
 
     def settle(self, clocks: Clocks) -> list[Effect]:

@@ -61,6 +61,16 @@ class Leadership:
         due = min(self._heartbeat_due, self._quorum_due)
         return due if self.transfer is None else min(due, self.transfer.deadline)
 
+    def backlog(self) -> dict[str, int]:
+        followers = self.replication.progress.values()
+        return {
+            "appends in flight": sum(len(progress.inflight) for progress in followers),
+            "bytes in flight": sum(progress.inflight_bytes for progress in followers),
+            "unconfirmed reads": self.reads.backlog,
+            "membership changes": int(self.membership.in_progress),
+            "leadership transfers": int(self.transfer is not None),
+        }
+
     @property
     def has_committed_in_its_term(self) -> bool:
         return self._state.log.committed >= self._noop_index

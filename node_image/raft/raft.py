@@ -227,6 +227,11 @@ class Raft:
         state = self._state
         return state.election_due if state.is_voter or state.may_campaign else _NEVER
 
+    def backlog(self) -> dict[str, int]:
+        writing = int(self._state.durability.is_writing)
+        counters = {"forwarded reads": self._forwarded.backlog, "writes in progress": writing}
+        return counters | ({} if self._leadership is None else self._leadership.backlog())
+
     def propose(self, data: Sequence[bytes], now: float) -> list[tuple[int, int]]:
         """Appends commands to the leader's log and returns the (term, index) of each.
 

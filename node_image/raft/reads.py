@@ -31,6 +31,10 @@ class LeaderReads:
         self.waiting: list[tuple[NodeId | None, int]] = []
         self._registered: deque[tuple[int, int, list[tuple[NodeId | None, int]]]] = deque()
 
+    @property
+    def backlog(self) -> int:
+        return len(self.waiting) + len(self._registered)
+
     def add(self, requester: NodeId | None, number: int) -> None:
         self.waiting.append((requester, number))
 
@@ -76,6 +80,10 @@ class ForwardedReads:
         self._queued: list[int] = []
         self._inflight: dict[int, tuple[float, list[int]]] = {}
         self._next_request = state.rng.getrandbits(60)
+
+    @property
+    def backlog(self) -> int:
+        return len(self._queued) + len(self._inflight)
 
     def add(self, context: int) -> None:
         self._queued.append(context)

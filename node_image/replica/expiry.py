@@ -44,6 +44,13 @@ class Timers:
         for key in keys:
             if key in leases:
                 self._start_timer(key, leases[key], now)
+        if len(self._heap) > 2 * len(leases) + MAX_BATCH:
+            self._drop_ended(leases)
+
+    def _drop_ended(self, leases: Mapping[str, Lease]) -> None:
+        """Only leaders call `due`, so a follower would otherwise keep a timer for every key that ever had a lease."""
+        self._ends = {key: timer for key, timer in self._ends.items() if key in leases}
+        self._heap = sorted((end, key) for key, (end, _) in self._ends.items())
 
     def restart(self, leases: Mapping[str, Lease], now: float) -> None:
         """Restarts all timers after a snapshot has replaced the state."""

@@ -42,6 +42,9 @@ class Pending:
         self.size_bytes = 0
         """The total size of the pending commands."""
 
+    def bytes_after(self, index: int) -> int:
+        return sum(len(each.data) for at, proposals in self._proposals.items() if at > index for each in proposals)
+
     def __len__(self) -> int:
         return len(self._proposals)
 

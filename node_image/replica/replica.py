@@ -112,6 +112,14 @@ class Replica:
         )
         return min(earliest, self._timers.deadline) if self._raft.role == Role.LEADER else earliest
 
+    def backlog(self) -> dict[str, int]:
+        """Leaves out proposals beyond the applied index, since they wait for entries that nobody may ever send."""
+        return {
+            "waiting reads": len(self._confirming) + len(self._waiting) + len(self._waiting_order),
+            "forwarded requests": len(self._forwarded),
+            "bytes of proposals": self._pending.size_bytes - self._pending.bytes_after(self.applied),
+        }
+
     # From clients
 
     def request(self, connection: int, request: dict[str, Any], clocks: Clocks) -> None:

@@ -15,7 +15,7 @@ from raftstorm.results.cause.commands import (
     executed_twice,
     response_of_another_command,
 )
-from raftstorm.results.cause.direct_violations import PROPERTIES, from_node_checkers, from_simulator
+from raftstorm.results.cause.direct_violations import CRASH, PROPERTIES, from_node_checkers, from_simulator
 from raftstorm.results.cause.elections import Elections
 from raftstorm.results.cause.evidence import Evidence
 from raftstorm.results.cause.lost_entries import Losses
@@ -54,15 +54,18 @@ Found = dict[str, list[tuple[int, Cause]]]
 
 
 def causes(anomalies: Iterable[Any], evidence: Evidence) -> list[Cause]:
-    """Returns the causes of verdict.json's anomalies: the simulator's first, then by frequency, unknown last."""
+    """Returns the causes of verdict.json's anomalies: the simulator's first, then by frequency, and unknown last."""
     records, found, search = mappings(anomalies), Found(), _Search(evidence)
     remaining: Sequence[int] = range(len(records))
     for explain in (from_simulator, search.why, from_node_checkers):
         remaining = _attribute_remaining(_explain_each(remaining, explain, records, found), records, found)
     if remaining:
         found[UNKNOWN] = [(position, search.unknown(records[position])) for position in remaining]
-    seen = {cause.rule for anomaly in records if (cause := from_simulator(anomaly)) is not None}
-    ordered = sorted(found, key=lambda rule: (rule not in seen, rule == UNKNOWN, -len(found[rule])))
+    observed = {cause.rule: record.get("kind") for record in records if (cause := from_simulator(record)) is not None}
+    # A crash explains why a cluster stalls, and a violated safety rule explains why a node crashes.
+    ranks = {rule: 2 if kind in ("liveness", "quiescence") else 0 for rule, kind in observed.items()}
+    ranks |= {CRASH: 1, UNKNOWN: 4} if observed else {UNKNOWN: 4}
+    ordered = sorted(found, key=lambda rule: (ranks.get(rule, 3), -len(found[rule])))
     return [_merge(found[rule], records) for rule in ordered]
 
 

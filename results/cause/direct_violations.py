@@ -11,6 +11,7 @@ from raftstorm.results.report.untrusted_values import mapping, plain, whole
 
 SIMULATION: Final = "simulation"
 """The name of the checker that reports the simulator's findings."""
+CRASH: Final = "nodes-keep-running"
 PROPERTIES: Final = {
     "two-leaders": "one-leader-a-term",
     "voted-twice": "one-vote-a-term",
@@ -23,7 +24,8 @@ PROPERTIES: Final = {
     "different-snapshots": "the-log-decides",
     "different-members": "newest-configuration-counts",
     "members-differ": "same-log-same-state",
-    "node-failed": "nodes-keep-running",
+    "node-failed": CRASH,
+    "disk-fault-ignored": "disk-faults-stop-the-node",
 }
 """Maps the anomaly kinds of the trace, log and state checkers to invariant ids."""
 _NUMBERS: Final = re.compile(r"n?\d+(\.\d+)?")

@@ -26,6 +26,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
 from raftstorm.harness.run.config.selection import NONE
 from raftstorm.harness.run.config.validation import MAX_SECONDS
+from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.script import Bounds, Script, read_script, script_from_history, write_script
 from raftstorm.results.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.store import RunFolder, write_atomically
@@ -67,6 +68,8 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
         inherited = _inherited_options(experiment, overrides)
         options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
         script, options["time-limit"] = _recorded_timeline(folder, run, experiment, metadata)
+        if experiment.cluster != "sim" and metadata.phase(final_restart.PHASE) is not None:
+            options["final-restart"] = True  # a schedule turns it off by default
     # "none" removes a recorded option, as in `--bug none`.
     removable = {"bug", *explicit_options(msgspec.to_builtins(experiment))}
     options = {

@@ -46,8 +46,8 @@ class NodeMetadata(msgspec.Struct):
 class Finding(msgspec.Struct, frozen=True):
     """An invariant violation that the simulator observed.
 
-    `kind` is "safety", "promise" or "liveness". `rule` is the invariant's stable id, empty in the oldest runs.
-    `details` holds the node, terms and indexes involved.
+    `kind` is "safety", "promise", "liveness" or "quiescence". `rule` is the invariant's stable id, empty in the
+    oldest runs. `details` holds the node, terms and indexes involved.
     """
 
     kind: str

@@ -39,6 +39,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     """Path of a schedule file, whose fault kinds replace `nemesis`."""
     schedule_shape: str = "random"
     """The shape of a random schedule (`harness.nemesis.schedule.SHAPES`)."""
+    final_restart: bool | None = None
+    """Whether all nodes are crashed and read again at the end (`final_restart.wants_final_restart`)."""
     read_mode: str | None = None
     """Overrides each workload's default read mode."""
     judge_reads: str | None = None

@@ -1,6 +1,7 @@
 """Takes a running cluster through the phases of a run, in real or virtual time.
 
     wait for a leader -> main phase (clients, faults) -> heal and verify -> final reads -> compare member states
+        -> crash and restart all nodes -> read and compare again
 
 The caller starts and stops the nodes and stores the results: see harness/execution/ and harness/simulation/.
 """
@@ -8,7 +9,7 @@ The caller starts and stops the nodes and stores the results: see harness/execut
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from random import Random
@@ -27,7 +28,13 @@ from raftstorm.harness.nemesis.schedule_player import play_schedule
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.final_states import CONVERGENCE_TIMEOUT_S, States, collect_final_states
+from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.run.driver.final_states import (
+    CONVERGENCE_TIMEOUT_S,
+    States,
+    collect_final_states,
+    compare_states,
+)
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
@@ -88,13 +95,16 @@ class Coordinator:
         self._world = environment.world
         self._system = environment.system
         self._nodes = environment.nodes
+        self._capabilities = environment.capabilities
         self._monitor = monitor
+        self._recorder = recorder
         self._phase = phase
         self._main_ns: tuple[int, int] | None = None
         """The start and the scheduled end of the main phase."""
         self.interrupted: Interrupted | None = None
         self.caught_up = True
         """False if some node had not applied all committed entries before the final reads."""
+        self.restarted = False
         self.states: States | None = None
         """The members' final states; None if the run ended early or the system does not report them."""
         self._skipped_faults: set[str] = set()
@@ -160,17 +170,20 @@ class Coordinator:
             self.interrupted = Interrupted(round((now - begins) / 1e9, 3), self._experiment.time_limit)
         self.interpreter.stop()
 
-    async def run(self) -> None:
-        """Runs all phases. Raises CannotRun or HealFailed."""
+    async def run(self, before_restart: Callable[[], Awaitable[bool]] | None = None) -> None:
+        """Runs all phases. Raises CannotRun or HealFailed.
+
+        `before_restart` runs after the final reads, and returns False to skip the final restart.
+        """
         steering_task = None if self.steering is None else self._world.spawn(self.steering.watch(), name="steering")
         try:
-            await self._run_phases()
+            await self._run_phases(before_restart)
         finally:
             if steering_task is not None:
                 steering_task.cancel()
             await self._nemesis.abandon()
 
-    async def _run_phases(self) -> None:
+    async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:
         with self._phase("main", self._experiment.time_limit):
             began = self._world.now()
             self._main_ns = began, began + int(self._experiment.time_limit * 1e9)
@@ -179,17 +192,36 @@ class Coordinator:
             await self._nemesis.heal_all()
             await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
             await self._wait_caught_up(CATCH_UP_S)
-        with self._phase("final reads", FINAL_READS_S):
-            await self.interpreter.run(self._workload_mix.final(FINAL_READS_S, self.interpreter.keys))
+        await self._read_and_compare("final reads")
+        healthy = (before_restart is None or await before_restart()) and self.caught_up
+        if healthy and self.interrupted is None and final_restart.wants_final_restart(self._plan):
+            await self._verify_durability()
         await self.interpreter.close()
-        if isinstance(self._system, ReportsState):
-            with self._phase("comparing members", CONVERGENCE_TIMEOUT_S):
-                self.states = await collect_final_states(self._world, self._system, self._nodes)
         if hasattr(self._system, "wait_closed"):  # its sessions close in the background
             await self._system.wait_closed()
         self._monitor.raise_error()
         if (error := self.interpreter.close_error) is not None:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
+
+    async def _read_and_compare(self, phase: str) -> None:
+        with self._phase(phase, FINAL_READS_S):
+            await self.interpreter.run(self._workload_mix.final(FINAL_READS_S, self.interpreter.keys))
+        diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this
+        if isinstance(self._system, ReportsState) and not diverged:
+            with self._phase("comparing members", CONVERGENCE_TIMEOUT_S):
+                self.states = await collect_final_states(self._world, self._system, self._nodes)
+
+    async def _verify_durability(self) -> None:
+        committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
+        with self._phase(final_restart.PHASE):
+            names = [node.name for node in self._nodes]
+            power_loss = "power" in self._plan.kinds
+            await final_restart.restart_all(names, self._capabilities, self._recorder, power_loss=power_loss)
+            self.restarted = True
+            self._monitor.forget()
+            await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
+            await self._wait_caught_up(CATCH_UP_S, committed)
+        await self._read_and_compare(final_restart.READS_PHASE)
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
@@ -244,13 +276,13 @@ class Coordinator:
             triggers=self._plan.occasions,
         )
 
-    async def _wait_caught_up(self, seconds: float) -> None:
-        """Waits until every node has applied all committed entries.
+    async def _wait_caught_up(self, seconds: float, committed: int = 0) -> None:
+        """Waits until every node has applied all committed entries, and at least up to `committed`.
 
         A timeout is only logged: the final reads show what a lagging node returns.
         """
         began = self._world.now()
-        while not self._monitor.caught_up(began):
+        while not self._monitor.caught_up(began, committed):
             if self._world.now() > began + int(seconds * 1e9):
                 self.caught_up = False
                 log.warning("not every node caught up within %g s: %s", seconds, describe_nodes(self._monitor))

@@ -92,12 +92,16 @@ class Monitor:
             message = f"Polling the status of {self._system.name} raised {plugins.describe(self._error)}."
             raise PluginError(message) from self._error
 
-    def caught_up(self, since_ns: int) -> bool:
-        """Whether every node has answered since then, and has applied everything that any of them had committed."""
+    def forget(self) -> None:
+        """Discards all samples, because the processes that they describe have ended."""
+        self._samples.clear()
+
+    def caught_up(self, since_ns: int, at_least: int = 0) -> bool:
+        """Returns True if every node has responded since then, and applied all committed entries and `at_least`."""
         latest = [self._samples.get(node.name) for node in self._nodes]
         statuses = [sample.status for sample in latest if sample is not None and sample.time >= since_ns]
         known = [status for status in statuses if status is not None and status.role != UNAVAILABLE]
-        committed = max((status.commit for status in known), default=0)
+        committed = max([at_least, *(status.commit for status in known)])
         if not committed and sum(status.role == "leader" for status in known) > 1:
             return False  # without indexes, a deposed leader is the only sign that the cluster has not converged
         return len(known) == len(self._nodes) and all(status.applied >= committed for status in known)

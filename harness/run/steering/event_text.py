@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
+from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventType
 from raftstorm.results.report.faults import load_text
 from raftstorm.results.sanitize import printable
 
@@ -49,6 +49,8 @@ def _describe_start(event: Event, value: Mapping[str, Any]) -> str:
 def _describe_end(event: Event, value: Mapping[str, Any]) -> str:
     if event.f == "heal":
         return "all faults healed"
+    if event.f == FINAL_RESTART:
+        return "all nodes restarted"
     name = _END_TEXT.get(event.f)
     targets = nodes(value)
     return printable(f"{targets} {name}" if name else f"{event.f} on {targets} ended")

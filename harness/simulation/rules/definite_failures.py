@@ -34,6 +34,11 @@ class DefiniteFailureChecker:
         if self._current is not None and positions:
             self._positions[self._current] = positions[-1]
 
+    def proposed_index(self, node: str, connection: int, number: int) -> int | None:
+        """Returns the index at which the node proposed a request that has no response yet."""
+        position = self._positions.get((node, connection, number))
+        return None if position is None else position[1]
+
     def on_response(self, node: str, connection: int, response: dict[str, Any]) -> None:
         number = response.get("id")
         position = self._positions.pop((node, connection, number), None) if type(number) is int else None

@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.fault_evidence import DiskFaultResponse
 from raftstorm.checkers.node_logs import NodeLogs
 from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.client import READ_MODES
@@ -65,7 +66,7 @@ class RaftSystem:
         return shipped_source()
 
     def checkers(self) -> Sequence[Checker]:
-        return (ElectionSafety(), LeaderSafety(), StateMachineSafety(), NodeLogs())
+        return (ElectionSafety(), LeaderSafety(), StateMachineSafety(), NodeLogs(), DiskFaultResponse())
 
     def check(self, options: Mapping[str, Any]) -> None:
         """Validate the source directory and the bug name. Raises BadInput."""

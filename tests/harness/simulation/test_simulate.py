@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.checkers.events import LOAD, NEMESIS, EventType
+from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.exploring.trial import judge_simulated
@@ -60,6 +60,11 @@ def test_a_node_without_a_bug_keeps_its_promises(seed: int) -> None:
         "final reads",
         "comparing members",
         "peace",
+        "probing",
+        "restarting all nodes",
+        "reads after restart",
+        "comparing members",
+        "coming to rest",
     ]
     assert outcome.end == outcome.phases[-1]["end"]
 
@@ -71,7 +76,7 @@ def test_these_runs_have_all_kinds_of_fault() -> None:
         kinds = {
             event.f
             for event in decode(b"".join(simulated(seed).history)).events
-            if event.process == NEMESIS and event.type is EventType.OK and event.f not in ("heal", LOAD)
+            if event.process == NEMESIS and event.type is EventType.OK and event.fault is not None
         }
         assert kinds <= set(simulated(seed).experiment.nemesis)
         struck |= kinds
@@ -81,7 +86,7 @@ def test_these_runs_have_all_kinds_of_fault() -> None:
 @pytest.mark.parametrize(
     ("bug", "first", "checker", "words"),
     [
-        ("forget-vote", 1, "simulation", "starts again in term 1 with no vote"),
+        ("forget-vote", 1, "simulation", r"starts again in term \d+ with no vote"),
         ("short-majority", 1, "simulation", "a candidate wins with the votes of a majority"),
         ("ignore-client-index", 1, "follower-reads: sequential-by-index", "after it had already seen log index"),
         ("lead-without-quorum", 23, "simulation", "without a quorum"),
@@ -100,7 +105,7 @@ def test_a_bug_is_found(bug: str, first: int, checker: str, words: str) -> None:
 def test_a_broken_property_ends_the_run_at_once() -> None:
     outcome = next(simulated(seed, "forget-vote") for seed in range(1, 20) if simulated(seed, "forget-vote").findings)
     assert [finding.kind for finding in outcome.findings] == ["safety"]
-    assert outcome.end < FEW["time-limit"] * 1e9  # type: ignore[operator]
+    assert outcome.phases[-1]["name"] != "coming to rest"
     assert abs(outcome.end - outcome.findings[0].time) < 1e9
 
 
@@ -150,7 +155,7 @@ def test_final_reads_that_nobody_answers(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_terms_that_change_without_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     peaceful = simulate(read_plan(FEW | {"seed": 3, "time-limit": 2.0, "nemesis": "none"}))
     assert peaceful.findings == []
-    begins = peaceful.phases[-1]["begin"]
+    begins = next(phase["begin"] for phase in peaceful.phases if phase["name"] == "peace")
     from_leaders = (AppendEntries, Heartbeat, InstallSnapshot)
     refuse(
         monkeypatch,

@@ -68,3 +68,13 @@ def test_against_a_plain_list(seed: int) -> None:
         assert set(ended(timers, leases, now)) == expected
         for key, _ in expected:
             due[key] = now + RETRY_S
+
+
+def test_timers_of_ended_leases_do_not_accumulate_on_a_follower() -> None:
+    timers, lasting = Timers(), {"lasting": Lease(1, 10_000)}
+    timers.begin(lasting, lasting, 0.0)
+    for index in range(2, 5 * MAX_BATCH):
+        timers.begin([f"k{index}"], {**lasting, f"k{index}": Lease(index, 1)}, 0.0)
+    assert len(timers._ends) < 2 * MAX_BATCH
+    assert timers.due(lasting, 9.9) == []
+    assert len(timers.due(lasting, 10.0)) == 1

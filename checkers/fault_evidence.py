@@ -1,0 +1,72 @@
+"""Checks the recorded evidence of disk faults against the node's documented behaviour (docs/reference/faults.md).
+
+A node that ignores a damaged or failing disk can look healthy to clients for a whole run, because the other copies hide
+its loss. The evidence shows it directly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.raft_invariants import describe_violation
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+
+KIND: Final = "disk-fault-ignored"
+INVARIANT: Final = "disk-faults-stop-the-node"
+PROBE_SYNCS: Final = 1
+"""The harness verifies a sync fault with one failing sync of its own."""
+
+
+@dataclass(frozen=True)
+class DiskFaultResponse:
+    """Reports nodes that start from damaged or unreadable files, or keep running after a failed sync."""
+
+    name: str = "disk-faults"
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        events = [event for event in recording.history.nemesis if event.f == "disk" and event.type is EventType.OK]
+        anomalies = [
+            Anomaly(
+                kind=KIND,
+                text=f"at {event.time / 1e9:.3f} s: {describe_violation(INVARIANT, what)}",
+                details={"node": node, "fault": event.fault},
+            )
+            for event, node, what in _violations(events)
+        ]
+        return Result(
+            checker=self.name,
+            verdict=Verdict.INVALID if anomalies else Verdict.VALID,
+            anomalies=anomalies,
+            operations=len(events),
+            details={"promise": "A node stops when a sync fails, and does not start from damaged or unreadable files."},
+        )
+
+
+def _violations(events: Sequence[Event]) -> Iterator[tuple[Event, str, str]]:
+    pids: dict[tuple[str | None, str], int | None] = {}
+    for event in events:
+        value = event.value if isinstance(event.value, Mapping) else {}
+        for node, evidence in _by_node(event):
+            if value.get("action") == "begin":
+                pids[event.fault, node] = evidence.get("pid")
+                if evidence.get("starts") is True:
+                    yield event, node, f"{node} started although {_describe_damage(value.get('shape'), evidence)}"
+            elif (pid := pids.get((event.fault, node))) is not None and pid == evidence.get("pid"):
+                failed = evidence.get("syncs_failed", 0) - PROBE_SYNCS
+                if failed > 0:
+                    yield event, node, f"{node} kept running as process {pid} although {failed} of its syncs failed"
+
+
+def _by_node(event: Event) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    if isinstance(event.evidence, Mapping):
+        yield from ((node, evidence) for node, evidence in event.evidence.items() if isinstance(evidence, Mapping))
+
+
+def _describe_damage(shape: object, evidence: Mapping[str, Any]) -> str:
+    if "file" not in evidence:
+        return "its files could not be read"
+    return f"{evidence['file']} was damaged at byte {evidence.get('byte', evidence.get('size_bytes'))} ({shape})"

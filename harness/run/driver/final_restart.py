@@ -1,0 +1,50 @@
+"""Crashes and restarts all nodes after the final reads, so that a second round of reads is served from disk.
+
+Until then, data that no node has stored can survive in the memory of any node that never crashed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.nemesis.event_log import EventSink, LoggedAction
+from raftstorm.harness.node.capabilities import Capabilities
+from raftstorm.harness.run.config.plan import Plan
+
+PHASE: Final = "restarting all nodes"
+READS_PHASE: Final = "reads after restart"
+CRASH_KINDS: Final = frozenset({"kill", "restart", "power", "disk"})
+"""Fault kinds whose use implies that the system is expected to keep its data through a crash."""
+
+
+class RestartFailed(CannotRun):
+    """The nodes could not all be crashed and started again."""
+
+
+def wants_final_restart(plan: Plan) -> bool:
+    """Returns the user's choice. The default is yes in the simulator, and when random faults include crashes."""
+    experiment = plan.experiment
+    if experiment.final_restart is not None:
+        return experiment.final_restart
+    return experiment.cluster == "sim" or (plan.script is None and not CRASH_KINDS.isdisjoint(plan.kinds))
+
+
+async def restart_all(names: Sequence[str], capabilities: Capabilities, sink: EventSink, *, power_loss: bool) -> None:
+    """Records the restart without a fault id, so that it is not counted or replayed as a fault."""
+    power, processes = capabilities.power if power_loss else None, capabilities.processes
+    if power is not None:
+        crash, start = power.cut, power.restore
+    elif processes is not None:
+        crash, start = processes.kill, processes.restart  # type: ignore[assignment]
+    else:
+        raise RestartFailed("This backend cannot restart nodes: use --no-final-restart.")
+    entry = LoggedAction(sink, FINAL_RESTART, {"targets": list(names), "power_loss": power is not None})
+    crashed = await crash(names)
+    started = await start(names)
+    if problem := crashed.reason or started.reason:
+        entry.fail(problem, started.details)
+        raise RestartFailed(f"The final restart of all nodes failed: {problem}.")
+    entry.ok(started.details)

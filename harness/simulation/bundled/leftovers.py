@@ -1,0 +1,41 @@
+"""Finds what an idle bundled node should have released: queued work, expired keys and compacted log entries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+import msgpack
+
+from raftstorm.harness.simulation.interface import LEADER, Problem
+from raftstorm.node_image.driver.node import Node
+from raftstorm.node_image.storage import recover
+
+RELEASED: Final = "resources-are-released"
+MAX_TTL_MS: Final = 5_000
+"""Longer times to live may legitimately outlast the wait for quiescence."""
+
+
+def find_leftovers(node: Node, read_files: Callable[[], Mapping[str, bytes]]) -> Iterator[Problem]:
+    name, config = node.raft.id, node.config
+    if node.raft.role == LEADER:
+        _, _, leases = msgpack.unpackb(node.replica.snapshot_data())[3]
+        for key, (index, ttl_ms) in leases.items():
+            if ttl_ms <= MAX_TTL_MS:
+                what = f"{name} has not expired {key}, which entry {index} gave {ttl_ms} ms to live"
+                yield Problem("deadlines-expire", name, what)
+                return
+    if hasattr(node, "backlog"):  # copies of older releases have no counters
+        for counter, value in node.backlog().items():
+            if value:
+                yield Problem(RELEASED, name, f"{name} counts {value} {counter}")
+    retained = node.replica.applied - node.raft.first_index + 1
+    limit = config.snapshot_every_entries + config.trailing_entries
+    if retained > limit:
+        yield Problem(RELEASED, name, f"{name} keeps {retained} applied entries in memory, and the limit is {limit}")
+    files = read_files()
+    if len(files) > 2:  # a snapshot and more than one segment
+        stored = recover(files)
+        oldest, *newer = stored.segments
+        if newer and stored.snapshot is not None and oldest.last_index <= stored.snapshot.index:
+            yield Problem(RELEASED, name, f"{name} keeps {oldest.file}, which its snapshot covers")

@@ -1,0 +1,218 @@
+"""Sends every kind of request to a cluster at rest, through random nodes, and checks each response against a model.
+
+A run's workloads use a few kinds of request, and tolerate any error. Here no fault is active and nothing runs
+concurrently, so each request has exactly one correct outcome. The requests are not part of the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import count
+from typing import Any, Final
+
+from raftstorm.harness.simulation.bundled.probe_requests import (
+    ALL_KEYS,
+    AT_THE_LIMITS,
+    MALFORMED,
+    SHORT_TTL_MS,
+    RequestGenerator,
+)
+from raftstorm.harness.simulation.bundled.protocol_model import ProtocolModel, Request, json_equal
+from raftstorm.harness.simulation.cluster import CLIENT_PORT, SimulatedCluster
+from raftstorm.harness.simulation.interface import Problem
+from raftstorm.harness.systems.raft.connection import RaftConnection, dial
+from raftstorm.harness.systems.raft.errors import BAD_REQUEST
+from raftstorm.harness.world import Disconnected, Unreachable
+from raftstorm.harness.world.virtual import NS
+
+SERVED: Final = "requests-are-served"
+CONFORMS: Final = "responses-follow-the-protocol"
+DURABLE: Final = "data-survives-a-restart"
+ONCE: Final = "retries-take-effect-once"
+
+TIMEOUT_S: Final = 10.0
+"""How long a request may take, including its retries."""
+RETRY_INTERVAL_S: Final = 0.1
+ROUNDS: Final = 2
+SESSION_SHARE: Final = 0.5
+_TRANSIENT_ERRORS: Final = frozenset(
+    {"no-leader", "not-leader", "transferring", "not-ready", "change-under-way", "overwritten", "unavailable",
+     "leader-changed", "read-not-confirmed", "not-transferred", "not-caught-up", "lease-expired"}
+)  # fmt: skip
+_IDEMPOTENT: Final = ("read", "transfer", "reconfigure")
+
+
+class ProbeFailed(Exception):
+    def __init__(self, rule: str, node: str, what: str) -> None:
+        super().__init__(what)
+        self.problem = Problem(rule, node, what)
+
+
+class ProtocolProbe:
+    """Its methods raise ProbeFailed. With `lease_reads`, a newly elected leader must be able to keep a lease."""
+
+    def __init__(self, cluster: SimulatedCluster, *, lease_reads: bool) -> None:
+        self._cluster = cluster
+        self._world = cluster.world
+        self._rng = cluster.world.random("probe")
+        self._features = cluster.implementation.features
+        self._lease_reads = lease_reads
+        self._read_modes = ["linearizable", "sequential"]
+        self._model = ProtocolModel()
+        self._connections: dict[str, RaftConnection] = {}
+        self._node = cluster.names[0]
+        """The recipient of the last request."""
+        self._index = 0
+        """The highest log index in any response."""
+        self._sessions = count(1)
+        self._session: Request = {}
+        """The session fields of the last command that had any."""
+        self._last_in_session: tuple[Request, dict[str, Any]] | None = None
+
+    async def check_administration(self) -> None:
+        """Removes a follower, adds it back, and transfers the leadership."""
+        if self._cluster.leader is None or (node := self._cluster.leader.node) is None:
+            return
+        voters = sorted(node.raft.configuration.voters)
+        followers = [name for name in voters if name != node.raft.id]
+        if "membership" in self._features and len(followers) > 1:
+            removed = self._rng.choice(followers)
+            for members in ([name for name in voters if name != removed], voters):
+                await self._expect({"op": "reconfigure", "voters": members}, {"ok": True, "voters": members}, SERVED)
+        if "transfer" in self._features and followers:
+            target = self._rng.choice(followers)
+            response = await self._call({"op": "transfer", "to": target})
+            if self._leader() != target:  # an earlier attempt may have succeeded after its response
+                self._compare({"op": "transfer", "to": target}, response, {"ok": True, "leader": target}, SERVED)
+            elif self._lease_reads:  # a failed transfer ends leases for its term, so only a new term must have one
+                self._read_modes.append("lease")
+
+    async def check_requests(self) -> None:
+        """Leaves keys with short times to live behind, so the cluster must come to rest before `check_state`."""
+        self._index = len(self._cluster.safety.committed)
+        for request in MALFORMED:
+            await self._expect(request, {"ok": False, "error": BAD_REQUEST, "definite": True})
+        await self._execute(self._rng.choice(AT_THE_LIMITS))
+        await self._check_read_timeout()
+        generator = RequestGenerator(self._rng, self._model)
+        for _ in range(ROUNDS):
+            for request in generator.one_of_each():
+                await self._execute(request)
+        generator.ttls_ms += (SHORT_TTL_MS, SHORT_TTL_MS)
+        before_expiry = self._world.now() + SHORT_TTL_MS * NS // 2000
+        for request in generator.one_of_each():
+            if self._world.now() < before_expiry:
+                await self._execute(request)
+        await self._execute({"op": "write", "key": ALL_KEYS[1], "value": 1, "ttl_ms": SHORT_TTL_MS})
+
+    async def check_state(self, *, restarted: bool) -> None:
+        """Reads all keys from every node, and retries the last command that had a session."""
+        for key in [key for key, ttl_ms in self._model.ttls.items() if ttl_ms == SHORT_TTL_MS]:
+            self._model.expire(key)
+        read = {"op": "read", "keys": ALL_KEYS}
+        for name in self._members():
+            await self._expect(read, self._model.execute(read, 0), DURABLE if restarted else CONFORMS, name)
+        if self._last_in_session is not None:
+            await self._expect(*self._last_in_session, ONCE)
+        for connection in self._connections.values():
+            connection.close()
+
+    async def _check_read_timeout(self) -> None:
+        unreachable = {"op": "read", "key": ALL_KEYS[0], "mode": "sequential", "min_index": 1 << 60, "timeout_s": 0.02}
+        response = await self._send(self._rng.choice(self._members()), unreachable, timeout_s=1.0)
+        self._compare(unreachable, response, {"ok": False, "error": "unavailable", "definite": True}, CONFORMS)
+
+    async def _execute(self, request: Request) -> None:
+        if request["op"] == "read":
+            request = {**request, "mode": self._rng.choice(self._read_modes), "min_index": self._index}
+        elif self._rng.random() < SESSION_SHARE:
+            request = {**request, **self._next_session_fields()}
+        response = await self._call(request)
+        if self._is_excused(request, response):
+            self._session, self._last_in_session = {}, None
+            return
+        expected = self._model.execute(request, response.get("index", 0))
+        self._compare(request, response, expected, CONFORMS)
+        self._index = max(self._index, response.get("index", 0))
+        if "session" in request:
+            result = {name: response[name] for name in (*expected, "index", "value") if name in response}
+            self._last_in_session = request, result
+            await self._check_retries(request, result)
+
+    def _next_session_fields(self) -> Request:
+        if self._session and self._rng.random() < SESSION_SHARE:
+            self._session = {**self._session, "seq": self._session["seq"] + 1}
+        else:
+            opened = self._rng.choice(({}, {"opened": self._index}))
+            self._session = {"session": f"probe-{next(self._sessions)}", "seq": 1, **opened}
+        return self._session
+
+    async def _check_retries(self, request: Request, result: dict[str, Any]) -> None:
+        unknown = {"op": "generate", "session": "probe-unknown", "seq": 2}
+        cases = [(request, result, ONCE)] * 2 + [(unknown, {"error": "session-expired", "definite": True}, CONFORMS)]
+        if request["seq"] > 1:
+            cases += [({**request, "seq": request["seq"] - 1}, {"error": "stale-sequence", "definite": False}, ONCE)]
+        if self._may_have_expired():
+            self._last_in_session = None
+        else:
+            await self._expect(*self._rng.choice(cases))
+
+    def _may_have_expired(self) -> bool:
+        """Returns True if sessions are so short-lived that the probe's own entries could outlast one."""
+        return self._cluster.machines[self._node].config.session_ttl_entries < 500
+
+    def _is_excused(self, request: Request, response: dict[str, Any]) -> bool:
+        if response.get("error") == BAD_REQUEST:  # the first release has no `none` step
+            return any(step[0] == "none" for step in request.get("steps", ()))
+        return response.get("error") == "session-expired" and self._may_have_expired()
+
+    async def _expect(
+        self, request: Request, expected: Mapping[str, Any], rule: str = CONFORMS, node: str | None = None
+    ) -> None:
+        self._compare(request, await self._call(request, node), expected, rule)
+
+    def _compare(self, request: Request, response: dict[str, Any], expected: Mapping[str, Any], rule: str) -> None:
+        for field, value in expected.items():
+            if not json_equal(response.get(field), value):
+                actual = response.get(field) if field != "ok" or "error" not in response else response["error"]
+                what = f"{self._node} responds to {_show(request)} with {field} = {_show(actual)}, not {_show(value)}"
+                raise ProbeFailed(rule, self._node, what)
+
+    async def _call(self, request: Request, node: str | None = None) -> dict[str, Any]:
+        """Returns the response, after retrying transient errors where that is safe."""
+        operation = request.get("op")
+        deadline = self._world.now() + int(TIMEOUT_S * NS)
+        while True:
+            leader = self._leader() if operation in ("transfer", "reconfigure") else None
+            response = await self._send(node or leader or self._rng.choice(self._members()), request, TIMEOUT_S)
+            if response.get("error") not in _TRANSIENT_ERRORS:
+                return response
+            if self._world.now() > deadline or not (response.get("definite") or operation in _IDEMPOTENT):
+                what = f"{self._node} refuses {_show(request)} with {response['error']} in a healed, idle cluster"
+                raise ProbeFailed(SERVED, self._node, what)
+            await self._world.sleep(RETRY_INTERVAL_S)
+
+    async def _send(self, node: str, request: Request, timeout_s: float) -> dict[str, Any]:
+        self._node = node
+        try:
+            async with self._world.timeout(timeout_s):
+                if node not in self._connections or not self._connections[node].alive:
+                    self._connections[node] = await dial(self._world, node, CLIENT_PORT, timeout_s=timeout_s)
+                return await self._connections[node].ask(request)
+        except (TimeoutError, Unreachable, Disconnected):
+            what = f"{node} does not respond to {_show(request)} in a healed, idle cluster"
+            raise ProbeFailed(SERVED, node, what) from None
+
+    def _leader(self) -> str | None:
+        return None if self._cluster.leader is None else self._cluster.leader.name
+
+    def _members(self) -> list[str]:
+        leader = self._cluster.leader
+        return (
+            self._cluster.names if leader is None or not leader.node else sorted(leader.node.raft.configuration.voters)
+        )
+
+
+def _show(value: Any) -> str:
+    text = repr(value)
+    return text if len(text) <= 160 else f"{text[:157]}..."

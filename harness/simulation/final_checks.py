@@ -1,0 +1,46 @@
+"""The checks that follow the final reads of a simulated run, around the final restart of all nodes.
+
+    quiet period -> rest -> membership change, transfer -> rest -> every kind of request -> (restart) -> rest -> state
+
+They stop at the run's first finding, because later ones would mostly be its consequences.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sized
+from functools import partial
+
+from raftstorm.checkers.raft_invariants import describe_violation
+from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
+from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.interface import Problem, Report
+from raftstorm.harness.simulation.quiescence import wait_for_rest
+
+Check = Callable[[], Awaitable[Problem | None]]
+
+
+class FinalChecks:
+    """Calls `report` with the id and text of a violation, which must add it to `findings`."""
+
+    def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized, *, lease_reads: bool) -> None:
+        self._report = report
+        self._findings = findings
+        self._rest = partial(wait_for_rest, cluster)
+        self._probe = ProtocolProbe(cluster, lease_reads=lease_reads)
+
+    async def before_restart(self) -> None:
+        await self._run(self._rest, self._probe.check_administration, self._rest, self._probe.check_requests)
+
+    async def after_restart(self, *, restarted: bool) -> None:
+        await self._run(self._rest, partial(self._probe.check_state, restarted=restarted))
+
+    async def _run(self, *checks: Check) -> None:
+        for check in checks:
+            if self._findings:
+                return
+            try:
+                problem = await check()
+            except ProbeFailed as failure:
+                problem = failure.problem
+            if problem is not None:
+                self._report(problem.rule, describe_violation(problem.rule, problem.what), node=problem.node)
