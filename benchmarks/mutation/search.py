@@ -1,0 +1,87 @@
+"""Runs the default search on one mutant, in a child process with limits on CPU time and memory."""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import resource
+import shutil
+import signal
+import tempfile
+from collections.abc import Iterator, Sequence
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from benchmarks.mutation.mutants import Mutant
+from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, run_trial
+from raftstorm.harness.node_loader import load_node_source
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import build_experiment
+
+RUN_CPU_LIMIT_S: Final = 25.0
+"""About ten times the cost of an average run."""
+MEMORY_LIMIT_BYTES: Final = 4 << 30
+FAULT_FREE: Final = {"seed": 1, "nemesis": "none", "final-restart": False, "time-limit": 3.0}
+
+
+class MutantResult(msgspec.Struct, frozen=True, omit_defaults=True):
+    """`runs` counts search runs, so it is 0 for a mutant that fails or hangs in the run without faults."""
+
+    mutant: Mutant
+    status: Literal["found", "hang", "survived"]
+    runs: int
+    cpu_s: float
+    seed: int | None = None
+    rule: str = ""
+    finding: str = ""
+    inconclusive: list[str] = []
+    """The reason for each run that ended as unknown or in a harness error. Such runs do not count as detections."""
+
+
+def search_mutant(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
+    """Stops at the first finding."""
+    experiments = [build_experiment(DEFAULTS, options) for options in (FAULT_FREE, *({"seed": n} for n in seeds))]
+    with tempfile.TemporaryDirectory() as directory:
+        source = shutil.copytree(root, Path(directory, "node"), ignore=shutil.ignore_patterns("__pycache__"))
+        (source / mutant.file).write_text(mutant.apply((root / mutant.file).read_text()))
+        before = os.times()
+        outcomes = [*_run_in_child(source, experiments)]
+        cpu_s = round(sum(os.times()[2:4]) - sum(before[2:4]), 1)
+    reasons = [reason[-300:] for each in outcomes[1:] for reason in filter(None, [each.error, *each.reasons[:1]])]
+    if outcomes and outcomes[-1].findings:
+        last, first = outcomes[-1], outcomes[-1].findings[0]
+        rule = first.rule or first.checker
+        return MutantResult(mutant, "found", len(outcomes) - 1, cpu_s, last.seed, rule, first.text[:300], reasons)
+    if len(outcomes) < len(experiments):
+        return MutantResult(mutant, "hang", len(outcomes), cpu_s, experiments[len(outcomes)].seed)
+    return MutantResult(mutant, "survived", len(seeds), cpu_s, inconclusive=reasons)
+
+
+def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[Outcome]:
+    context = multiprocessing.get_context("fork")
+    receiver, sender = context.Pipe(duplex=False)
+    child = context.Process(target=_run_until_finding, args=(source, experiments, sender), daemon=True)
+    child.start()
+    sender.close()
+    with receiver:
+        try:
+            while True:
+                yield receiver.recv()
+        except EOFError:
+            child.join()
+    if child.exitcode not in (0, -signal.SIGPROF):
+        raise RuntimeError(f"The search process ended with exit code {child.exitcode}.")
+
+
+def _run_until_finding(source: Path, experiments: Sequence[Experiment], results: Connection) -> None:
+    resource.setrlimit(resource.RLIMIT_AS, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
+    load_node_source(str(source))
+    for experiment in experiments:
+        signal.setitimer(signal.ITIMER_PROF, RUN_CPU_LIMIT_S)  # its default action ends the process
+        outcome = run_trial(Trial(experiment))
+        results.send(outcome)
+        if outcome.findings:
+            return
