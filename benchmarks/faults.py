@@ -104,19 +104,19 @@ class Events:
 
 
 async def measured(kinds: Mapping[str, FaultKind], rounds: int) -> list[Row]:
-    frail_disks = needs_faulty_disks(list(kinds))
+    faulty_disks = needs_faulty_disks(list(kinds))
     name, image = f"benchmark-{uuid4().hex[:8]}", ensure(lambda line: None)
-    cluster = DockerCluster(name, NODES, image=image, frail_disks=frail_disks)
+    cluster = DockerCluster(name, NODES, image=image, faulty_disks=faulty_disks)
     try:
         await cluster.up()
-        await SYSTEM.install(cluster.nodes, {"small_files": frail_disks})
+        await SYSTEM.install(cluster.nodes, {"small_files": faulty_disks})
         await asyncio.gather(*(SYSTEM.start(node) for node in cluster.nodes))
         world = RealWorld(seed=1)
         monitor = Monitor(world, SYSTEM, cluster.nodes, lambda line: None, wall_base_ns=world.wall_base_ns)
         monitor.start()
         writing = [asyncio.create_task(_write(world, node)) for node in cluster.nodes]
         try:
-            return await _all(world, cluster.able(world, SYSTEM), monitor, kinds, rounds)
+            return await _all(world, cluster.capabilities(world, SYSTEM), monitor, kinds, rounds)
         finally:
             for task in writing:
                 task.cancel()

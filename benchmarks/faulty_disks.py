@@ -38,7 +38,7 @@ async def main() -> None:
     load = Load(options.clients, seconds=options.seconds)
     names = [f"n{number}" for number in range(1, 6)]
     image = ensure(lambda line: None)
-    cluster = DockerCluster(f"benchmark-{uuid4().hex[:8]}", names, image=image, frail_disks=True)
+    cluster = DockerCluster(f"benchmark-{uuid4().hex[:8]}", names, image=image, faulty_disks=True)
     try:
         await cluster.up()
         ratios = []
@@ -48,7 +48,7 @@ async def main() -> None:
             ratios.append(frail.rate / plain.rate)
             print(f"{_line('plain', plain)} | {_line('frail', frail)} | {ratios[-1]:.2f}", flush=True)
         print(f"median of {len(ratios)}: {median(ratios):.2f} of plain disks")
-        await _faults(cluster.able(RealWorld(seed=1), SYSTEM), names)
+        await _faults(cluster.capabilities(RealWorld(seed=1), SYSTEM), names)
     finally:
         await cluster.down()
 

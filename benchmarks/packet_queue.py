@@ -21,7 +21,7 @@ from benchmarks.node_throughput import wait_for_leader
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
-from raftstorm.harness.on_nodes.impairment import FREE
+from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT
 from raftstorm.harness.shell.queueing import Queueing
 from raftstorm.harness.systems.raft import SYSTEM
 
@@ -79,7 +79,7 @@ async def _processor_s(nodes: Mapping[str, Node]) -> float:
 async def _queued(nodes: Mapping[str, Node], addresses: list[Address], load: Load) -> tuple[Measured, float]:
     """Fails where packets did not pass through the queues."""
     queueing = Queueing(nodes)
-    peers = {name: dict.fromkeys(nodes.keys() - {name}, FREE) for name in nodes}
+    peers = {name: dict.fromkeys(nodes.keys() - {name}, NO_IMPAIRMENT) for name in nodes}
     await asyncio.gather(*(queueing.put(name, FAULT, peers[name], peers[name]) for name in nodes))
     measured, cost_ms = await _costing(nodes, addresses, load)
     told = await asyncio.gather(*(queueing.take(name, FAULT, {}) for name in nodes))

@@ -14,7 +14,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.bundle import pack
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.readiness import try_operation, unavailable
-from raftstorm.harness.shell.server import do, log_path, server_pid
+from raftstorm.harness.shell.server import log_path, run_checked, server_pid
 from raftstorm.harness.system import READY, Bug, Definite, Indefinite, Session, Status
 from raftstorm.harness.world import World
 
@@ -52,7 +52,7 @@ class BaseSystem(ABC):
         """Upload files to the node's code directory, where the server starts. Raises ControlError."""
         code = node.layout.code.lstrip("/")
         archive = pack({f"{code}/{path}": content for path, content in files.items()})
-        await do(node, f"install {self.name}", "tar -x -C /", archive)
+        await run_checked(node, f"install {self.name}", "tar -x -C /", archive)
 
     def check(self, options: Mapping[str, Any]) -> None:
         """Raise BadInput for `--node-source` or an unknown bug."""

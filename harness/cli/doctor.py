@@ -28,26 +28,26 @@ import msgspec
 from msgspec.structs import replace
 
 from raftstorm.harness.cluster.cleanup import leftovers
-from raftstorm.harness.cluster.docker.address import find
+from raftstorm.harness.cluster.docker.address import find_engine
 from raftstorm.harness.cluster.docker.cluster import privileges
-from raftstorm.harness.cluster.docker.engine import OWNER_LABEL, RUN_LABEL, connect, reason, told
+from raftstorm.harness.cluster.docker.engine import OWNER_LABEL, RUN_LABEL, connect, engine_errors, reason
 from raftstorm.harness.cluster.docker.fuse import DEVICE, MISSING, is_missing
 from raftstorm.harness.cluster.docker.image import default_tag
 from raftstorm.harness.cluster.docker.image.base import BOOTSTRAPPED, PREFERRED, present
 from raftstorm.harness.cluster.docker.image.bootstrap import check_machine
-from raftstorm.harness.cluster.docker.limits import why_none
+from raftstorm.harness.cluster.docker.limits import unsupported_reason
 from raftstorm.harness.cluster.docker.podman import name_and_version
-from raftstorm.harness.cluster.docker.published_ports import tried
+from raftstorm.harness.cluster.docker.published_ports import check_publishing
 from raftstorm.harness.cluster.faketime import faketime_library, faketime_path
 from raftstorm.harness.cluster.local import run_directories
-from raftstorm.harness.cluster.local.cluster import check_processes
+from raftstorm.harness.cluster.local.cluster import check_platform
 from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.node.layout import IMAGE
 from raftstorm.harness.on_nodes.archive import archive
-from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER
+from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER
 from raftstorm.harness.shell.firewall import Chains, queue_rules
-from raftstorm.harness.shell.queueing import NOBODY
+from raftstorm.harness.shell.queueing import UNUSED_ADDRESS
 
 PORTS: Final = 10
 """A cluster of five publishes two ports per node."""
@@ -154,7 +154,7 @@ def _processes() -> Row:
     )
     clocks = "import time; print(time.time(), time.monotonic())"
     try:
-        check_processes()
+        check_platform()
         variables = {"LD_PRELOAD": str(faketime_path()), "FAKETIME": "+3600", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         result = subprocess.run(
             [sys.executable, "-S", "-E", "-c", clocks],
@@ -197,8 +197,8 @@ def _nearest(folder: Path) -> Path:
 
 
 def _engine(client: docker.DockerClient) -> Row:
-    engine = find()
-    with told("report its configuration"):
+    engine = find_engine()
+    with engine_errors("report its configuration"):
         info: dict[str, Any] = client.info()
     cpus, memory_gb = info["NCPU"], info["MemTotal"] / _GB
     return Row(
@@ -212,7 +212,7 @@ def _engine(client: docker.DockerClient) -> Row:
 
 def _engine_disk(client: docker.DockerClient) -> Row:
     """Check the engine's free disk space, if its data directory is on this machine."""
-    with told("report its configuration"):
+    with engine_errors("report its configuration"):
         folder = Path(client.info()["DockerRootDir"])
     with suppress(OSError):
         return _disk("disk for the engine", folder, _ENGINE_DISK_GB)
@@ -249,7 +249,7 @@ def _base_image_source(client: docker.DockerClient) -> str | None:
 
 def _network(client: docker.DockerClient) -> Row:
     name = f"raftstorm-doctor-{uuid4().hex[:8]}"
-    with told("make a network"):
+    with engine_errors("make a network"):
         network = client.networks.create(name, driver="bridge", labels=_labels(name))
         network.remove()
     return Row(item="container network", ok=True, found="one was created and removed")
@@ -261,7 +261,7 @@ def _published(client: docker.DockerClient) -> Row:
     if not present(client, tag):
         return Row(item=item, ok=True, found=_NO_IMAGE)
     try:
-        host = tried(client, tag, _labels("raftstorm-doctor"))
+        host = check_publishing(client, tag, _labels("raftstorm-doctor"))
     except CannotRun as error:
         hint = "run raftstorm on the engine's machine, or on one that can reach it (raftstorm docs backends)"
         return Row(item=item, ok=False, found=str(error), hint=hint)
@@ -290,10 +290,10 @@ def _packet_queue(client: docker.DockerClient) -> Row:
         found="NFQUEUE works inside containers",
         hint="packets faults need nfnetlink_queue and xt_NFQUEUE in the engine's kernel; all other faults work without",
     )
-    given = shlex.quote(json.dumps({"path": "/run/queue.sock", "ways": {NOBODY: {"loss": 1.0}}}))
+    given = shlex.quote(json.dumps({"path": "/run/queue.sock", "impairments": {UNUSED_ADDRESS: {"loss": 1.0}}}))
     install = f"echo {b64encode(archive('packets')).decode()} | base64 -d > /run/packets.pyz"
-    begin = f"python3 -S -E /run/packets.pyz hinder {given} > /dev/null"
-    fill = queue_rules(Chains().of("doctor"), [NOBODY], NUMBER)
+    begin = f"python3 -S -E /run/packets.pyz impair {given} > /dev/null"
+    fill = queue_rules(Chains().of("doctor"), [UNUSED_ADDRESS], DEFAULT_QUEUE_NUMBER)
     return _try_in_container(client, row, f"{install} && {begin} && {fill}", privileges(client, mounting=False))
 
 
@@ -334,8 +334,8 @@ def _try_in_container(client: docker.DockerClient, row: Row, command: str, optio
 
 
 def _limits(client: docker.DockerClient) -> Row:
-    with told("report its configuration"):
-        why = why_none(client.info())
+    with engine_errors("report its configuration"):
+        why = unsupported_reason(client.info())
     hint = "cpu and memory faults need an engine that can limit containers; all others work without"
     return Row(item="limits", ok=not why, found=why or "containers can be limited", hint=hint)
 

@@ -11,7 +11,7 @@ from tabulate import tabulate
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.doctor import can_run, examine
 from raftstorm.harness.cli.options import debug_option, json_option
-from raftstorm.harness.cluster.cleanup import Cleaned
+from raftstorm.harness.cluster.cleanup import CleanupResult
 from raftstorm.harness.cluster.cleanup import clean as clean_up
 from raftstorm.harness.cluster.docker.image import build
 from raftstorm.harness.cluster.hosts.cleanup import clean_hosts
@@ -60,13 +60,13 @@ def _clean_hosts(inventory: str, force: bool) -> None:
     cleaned = clean_hosts(read_inventory(inventory), force=force)
     lines = [f"removed {what}" for what in sorted(cleaned.removed)]
     lines += [f"in use, left alone (--force removes it too): {what}" for what in sorted(cleaned.in_use)]
-    for line in lines or ["nothing was left behind"] * (not cleaned.troubles):
+    for line in lines or ["nothing was left behind"] * (not cleaned.errors):
         click.echo(line)
-    if cleaned.troubles:
-        raise CannotRun(" ".join(sorted(cleaned.troubles)))
+    if cleaned.errors:
+        raise CannotRun(" ".join(sorted(cleaned.errors)))
 
 
-def _what_was_cleaned(cleaned: Cleaned) -> list[str]:
+def _what_was_cleaned(cleaned: CleanupResult) -> list[str]:
     kinds = {name: name for name in ("containers", "networks", "volumes", "images")} | {"local": "local clusters"}
     lines = [
         f"removed {len(names)} {words}: {', '.join(names)}"

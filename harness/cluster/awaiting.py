@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-async def all_of(awaitables: Sequence[Awaitable[T]]) -> list[T]:
+async def gather_all(awaitables: Sequence[Awaitable[T]]) -> list[T]:
     """Wait for all awaitables, then return their results or raise the first exception."""
     outcomes = await asyncio.gather(*awaitables, return_exceptions=True)
     for outcome in outcomes:
@@ -19,8 +19,8 @@ async def all_of(awaitables: Sequence[Awaitable[T]]) -> list[T]:
     return [outcome for outcome in outcomes if not isinstance(outcome, BaseException)]
 
 
-async def to_the_end(work: Awaitable[T]) -> T:
-    """Waits for the work to end even when cancelled, so that whatever it creates can be removed."""
+async def uninterruptible(work: Awaitable[T]) -> T:
+    """Wait for `work` to finish even when cancelled, so that whatever it creates can be cleaned up."""
     task = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(task)
@@ -33,4 +33,4 @@ async def to_the_end(work: Awaitable[T]) -> T:
 
 async def in_thread(function: Callable[..., T], *arguments: Any) -> T:
     """Call a blocking function in a thread, and wait for it to finish even when cancelled."""
-    return await to_the_end(asyncio.get_running_loop().run_in_executor(None, function, *arguments))
+    return await uninterruptible(asyncio.get_running_loop().run_in_executor(None, function, *arguments))

@@ -18,7 +18,14 @@ from typing import Any, Final
 import docker
 import docker.errors
 
-from raftstorm.harness.cluster.docker.engine import IMAGE_LABEL, KEEP_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
+from raftstorm.harness.cluster.docker.engine import (
+    IMAGE_LABEL,
+    KEEP_LABEL,
+    OWNER_LABEL,
+    RUN_LABEL,
+    connect,
+    engine_errors,
+)
 from raftstorm.harness.cluster.docker.shared_mounts import unmount
 from raftstorm.harness.cluster.local import run_directories
 from raftstorm.harness.cluster.owner import alive
@@ -28,12 +35,12 @@ _THREADS: Final = 8
 _TIMEOUT_S: Final = 20.0
 _RETRY_INTERVAL_S: Final = 0.1
 
-Chosen = Callable[[Mapping[str, str]], bool]
+LabelFilter = Callable[[Mapping[str, str]], bool]
 """A predicate that selects resources by their labels."""
 
 
 @dataclass
-class Cleaned:
+class CleanupResult:
     """The names of the removed resources, and of the runs that were skipped because they are active."""
 
     containers: list[str] = field(default_factory=list)
@@ -49,9 +56,9 @@ class Cleaned:
         return bool(self.containers or self.networks or self.volumes or self.images or self.local)
 
 
-def clean(*, force: bool = False, images: bool = False) -> Cleaned:
+def clean(*, force: bool = False, images: bool = False) -> CleanupResult:
     """Remove all leftovers. `force` includes active clusters, and `images` outdated images. Raises CannotRun."""
-    cleaned = Cleaned(
+    cleaned = CleanupResult(
         local=run_directories.remove_all(run_directories.abandoned() + (run_directories.in_use() if force else []))
     )
     if not force:
@@ -72,18 +79,18 @@ def clean(*, force: bool = False, images: bool = False) -> Cleaned:
     return cleaned
 
 
-def _add(cleaned: Cleaned, more: Cleaned) -> None:
+def _add(cleaned: CleanupResult, more: CleanupResult) -> None:
     cleaned.containers, cleaned.networks, cleaned.volumes = more.containers, more.networks, more.volumes
 
 
-def clean_crashed(client: docker.DockerClient) -> Cleaned:
+def clean_crashed(client: docker.DockerClient) -> CleanupResult:
     """Removes clusters whose harness was killed. Every run on Docker does this first."""
     return remove(client, _crashed)
 
 
 def leftovers(client: docker.DockerClient) -> list[str]:
     """Return the names of runs that still have Docker resources but no harness process."""
-    with told("list leftover resources"):
+    with engine_errors("list leftover resources"):
         resources = [
             *client.api.containers(all=True, filters={"label": RUN_LABEL}),
             *client.api.networks(filters={"label": RUN_LABEL}),
@@ -92,19 +99,19 @@ def leftovers(client: docker.DockerClient) -> list[str]:
     return sorted({resource["Labels"][RUN_LABEL] for resource in _select(resources, _abandoned)})
 
 
-def remove_run(client: docker.DockerClient, name: str) -> Cleaned:
+def remove_run(client: docker.DockerClient, name: str) -> CleanupResult:
     """Remove all Docker resources of one run. Raises CannotRun."""
     return remove(client, lambda labels: True, run=name)
 
 
-def remove(client: docker.DockerClient, matches: Chosen, *, run: str | None = None) -> Cleaned:
+def remove(client: docker.DockerClient, matches: LabelFilter, *, run: str | None = None) -> CleanupResult:
     """Remove matching resources until none is left. Raises CannotRun.
 
     One pass is not enough: the engine may still be creating resources for a harness that was killed.
     """
     filters = {"label": RUN_LABEL if run is None else f"{RUN_LABEL}={run}"}
-    cleaned, deadline_s = Cleaned(), time.monotonic() + _TIMEOUT_S
-    with told("remove a cluster"):
+    cleaned, deadline_s = CleanupResult(), time.monotonic() + _TIMEOUT_S
+    with engine_errors("remove a cluster"):
         while True:
             try:
                 if not _sweep(client, matches, filters, cleaned):
@@ -115,7 +122,7 @@ def remove(client: docker.DockerClient, matches: Chosen, *, run: str | None = No
                 time.sleep(_RETRY_INTERVAL_S)
 
 
-def _sweep(client: docker.DockerClient, matches: Chosen, filters: dict[str, Any], cleaned: Cleaned) -> bool:
+def _sweep(client: docker.DockerClient, matches: LabelFilter, filters: dict[str, Any], cleaned: CleanupResult) -> bool:
     """Remove containers, then networks and volumes. Return True if any were found."""
     api = client.api
     containers = _select(api.containers(all=True, filters=filters), matches)
@@ -128,7 +135,7 @@ def _sweep(client: docker.DockerClient, matches: Chosen, filters: dict[str, Any]
     return bool(containers or networks or volumes)
 
 
-def _select(resources: Iterable[Mapping[str, Any]], matches: Chosen) -> list[Mapping[str, Any]]:
+def _select(resources: Iterable[Mapping[str, Any]], matches: LabelFilter) -> list[Mapping[str, Any]]:
     return [resource for resource in resources if matches(resource["Labels"] or {})]
 
 
@@ -166,7 +173,7 @@ def _crashed(labels: Mapping[str, str]) -> bool:
 
 
 def _in_use(client: docker.DockerClient) -> list[str]:
-    with told("list the containers of runs"):
+    with engine_errors("list the containers of runs"):
         containers = client.api.containers(all=True, filters={"label": RUN_LABEL})
     return sorted({container["Labels"][RUN_LABEL] for container in containers})
 
@@ -176,7 +183,7 @@ def _remove_old_images(client: docker.DockerClient) -> list[str]:
     from raftstorm.harness.cluster.docker.image import REPOSITORY, default_tag
 
     removed = []
-    with told("remove old images"):
+    with engine_errors("remove old images"):
         for image in client.images.list(name=REPOSITORY, filters={"label": f"{IMAGE_LABEL}=node"}):
             for tag in image.tags:
                 if not tag.startswith(default_tag()):

@@ -27,10 +27,10 @@ class Cluster(Protocol):
     async def down(self) -> None:
         """Remove everything that `up` created. Safe to call twice, and after a failed `up`."""
 
-    def leave(self) -> None:
+    def detach(self) -> None:
         """Detach from a cluster that should outlive the run (--keep). Called instead of `down`."""
 
-    def able(self, world: World, system: System) -> Capabilities:
+    def capabilities(self, world: World, system: System) -> Capabilities:
         """Return the faults that can be injected, once `system` is installed."""
 
     def shell_command(self, node: Node) -> str:

@@ -21,7 +21,7 @@ _ENDED: Final = ("Z", "X")
 
 def owner() -> str:
     """Return this process's owner id."""
-    return f"{_scope()}/{os.getpid()}/{_start_of(os.getpid()) or ''}"
+    return f"{_scope()}/{os.getpid()}/{_start_time(os.getpid()) or ''}"
 
 
 def alive(owner_id: str) -> bool:
@@ -30,7 +30,7 @@ def alive(owner_id: str) -> bool:
     start = owner_id.rpartition("/")[2]
     if scope != _scope() or not rest.isdecimal():
         return True
-    return _runs(int(rest)) and start in ("", _start_of(int(rest)) or "")
+    return _is_running(int(rest)) and start in ("", _start_time(int(rest)) or "")
 
 
 def _scope() -> str:
@@ -40,7 +40,7 @@ def _scope() -> str:
     return platform.node()
 
 
-def _start_of(pid: int) -> str | None:
+def _start_time(pid: int) -> str | None:
     return _stat(pid, _START_FIELD)
 
 
@@ -50,7 +50,7 @@ def _stat(pid: int, field: int) -> str | None:
     return None
 
 
-def _runs(pid: int) -> bool:
+def _is_running(pid: int) -> bool:
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

@@ -9,7 +9,7 @@ from typing import Final
 _HAS: Final = "has="
 
 
-def look_for(prerequisites: Mapping[str, str]) -> str:
+def check_script(prerequisites: Mapping[str, str]) -> str:
     """Build a script that runs each prerequisite's test command and prints the names of those that pass."""
     return "\n".join(
         f"if ( {test} ) > /dev/null 2>&1; then echo {shlex.quote(_HAS + name)}; fi"
@@ -17,7 +17,7 @@ def look_for(prerequisites: Mapping[str, str]) -> str:
     )
 
 
-def missing(prerequisites: Mapping[str, str], output: str) -> str:
+def describe_missing(prerequisites: Mapping[str, str], output: str) -> str:
     """Return a clause that names the missing prerequisites, or an empty string."""
     present = {line.removeprefix(_HAS) for line in output.splitlines() if line.startswith(_HAS)}
     lacking = [name for name in prerequisites if name not in present]

@@ -10,24 +10,24 @@ from pathlib import Path
 from raftstorm.harness.errors import CannotRun
 
 
-def where() -> Path:
+def private_directory_path() -> Path:
     """Return the directory's path without creating it."""
     return Path(tempfile.gettempdir()) / f"raftstorm-{os.getuid()}"
 
 
-def own_folder(at: Path | None = None) -> Path:
+def ensure_private_directory(at: Path | None = None) -> Path:
     """Create the directory if necessary and return it. `at` overrides its location. Raises CannotRun."""
-    folder = at or where()
+    folder = at or private_directory_path()
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
-        check_own(folder)
+        check_private(folder)
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created ({error.strerror}): set TMPDIR to another directory.") from error
     return folder
 
 
-def check_own(folder: Path) -> None:
+def check_private(folder: Path) -> None:
     """Raise CannotRun if other users can write to the directory, or OSError if it does not exist."""
-    found = folder.lstat()
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & 0o022:
+    status = folder.lstat()
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid() or status.st_mode & 0o022:
         raise CannotRun(f"Other users can write to {folder}: remove it, or set TMPDIR to another directory.")

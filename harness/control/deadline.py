@@ -9,30 +9,30 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def ending(end: Callable[[], object], deadline: float) -> Iterator[None]:
-    """At the deadline, call `end` from another thread to unblock the body, then raise TimeoutError."""
-    late = threading.Event()
+def abort_at_deadline(abort: Callable[[], object], deadline: float) -> Iterator[None]:
+    """At the deadline, call `abort` from another thread to unblock the body, then raise TimeoutError."""
+    expired = threading.Event()
 
     def give_up() -> None:
-        late.set()
-        end()
+        expired.set()
+        abort()
 
-    timer = threading.Timer(left(deadline), give_up)
+    timer = threading.Timer(seconds_left(deadline), give_up)
     timer.daemon = True
     timer.start()
     try:
         yield
     except Exception as error:
-        if late.is_set():
+        if expired.is_set():
             raise TimeoutError from error
         raise
     finally:
         timer.cancel()
-    if late.is_set():
+    if expired.is_set():
         raise TimeoutError
 
 
-def left(deadline: float) -> float:
+def seconds_left(deadline: float) -> float:
     """Seconds until the deadline. Raises TimeoutError if it has passed."""
     seconds = deadline - time.monotonic()
     if seconds <= 0:

@@ -1,7 +1,7 @@
-"""Keys for one run: freshly made, kept in memory, and known to both sides in advance.
+"""Generates the SSH keys of one run, which are kept in memory.
 
-The harness also makes the nodes' host keys, so they can be pinned without trust on first use. They are ECDSA keys,
-since paramiko cannot generate Ed25519 keys.
+The harness also generates the nodes' host keys, so that it can pin them instead of trusting them on first use. They are
+ECDSA keys, because paramiko cannot generate Ed25519.
 """
 
 from __future__ import annotations
@@ -23,5 +23,5 @@ def private_text(key: paramiko.PKey) -> str:
 
 
 def public_text(key: paramiko.PKey) -> str:
-    """One line of an authorized_keys file."""
+    """Return the key's line for an authorized_keys file."""
     return f"{key.get_name()} {key.get_base64()}"

@@ -1,8 +1,8 @@
-"""Host keys as OpenSSH keeps them: known_hosts files, and single lines.
+"""Parses OpenSSH known_hosts files and single host key lines.
 
-Names may be hashed, be patterns, or be excluded (`!name`), and are looked up in lower case. A host on a port other than
-22 is `[host]:port`; if there is no key by that name, the keys of the plain name count. A key that is marked `@revoked`
-is never accepted. Lines of certificate authorities are ignored, since the harness checks keys.
+Names may be hashed, patterns or negated (`!name`), and are matched in lower case. A host on a port other than 22 is
+looked up as `[host]:port`, then by its plain name. Keys marked `@revoked` are never accepted, and certificate
+authorities are ignored.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ _REVOKED: Final = "@revoked"
 
 
 def known_keys(text: str, host: str, port: int) -> list[paramiko.PKey]:
-    """The keys in a known_hosts file for a host."""
+    """Return a host's keys from the text of a known_hosts file."""
     plain = _normalize_host(host)
     revoked: list[paramiko.PKey] = []
     for name in (plain,) if port == SSH_PORT else (f"[{plain}]:{port}", plain):
-        named = [(marker, entry.key) for marker, entry in _entries(text) if _names(entry, name)]
+        named = [(marker, entry.key) for marker, entry in _entries(text) if _entry_matches(entry, name)]
         revoked += [key for marker, key in named if marker == _REVOKED]
         if keys := [key for marker, key in named if marker != _REVOKED]:
             return [key for key in keys if key not in revoked]
@@ -33,7 +33,7 @@ def known_keys(text: str, host: str, port: int) -> list[paramiko.PKey]:
 
 
 def parse_key(text: str) -> paramiko.PKey:
-    """A host key's line: `ssh-ed25519 AAAA...`, with or without a host's name before it. Raises ValueError."""
+    """Parse `ssh-ed25519 AAAA...`, optionally preceded by a host name. Raises ValueError."""
     words = text.split()
     for line in (text.strip(), " ".join(["host", *words])):
         try:
@@ -55,7 +55,7 @@ def _normalize_host(host: str) -> str:
 
 
 def _entries(text: str) -> Iterator[tuple[str, HostKeyEntry]]:
-    """The marker and entry of each readable line. Others are left out, as OpenSSH does."""
+    """Yield the marker and entry of each line, skipping malformed ones as OpenSSH does."""
     for line in text.splitlines():
         words = line.split()
         if not words or words[0].startswith("#"):
@@ -69,13 +69,13 @@ def _entries(text: str) -> Iterator[tuple[str, HostKeyEntry]]:
             yield marker, entry
 
 
-def _names(entry: HostKeyEntry, name: str) -> bool:
+def _entry_matches(entry: HostKeyEntry, name: str) -> bool:
     patterns = [pattern for pattern in entry.hostnames if not pattern.startswith("!")]
     excluded = [pattern[1:] for pattern in entry.hostnames if pattern.startswith("!")]
-    return _any(patterns, name) and not _any(excluded, name)
+    return _any_matches(patterns, name) and not _any_matches(excluded, name)
 
 
-def _any(patterns: list[str], name: str) -> bool:
+def _any_matches(patterns: list[str], name: str) -> bool:
     return any(_matches(pattern, name) for pattern in patterns)
 
 

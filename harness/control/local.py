@@ -1,7 +1,6 @@
-"""Control of a node that is a folder on this machine: every command runs in a shell, as the current user.
+"""Controls a local node by running shell commands as the current user.
 
-A command that exceeds its time limit is killed with everything that it started, except servers: those have their own
-sessions.
+A command that times out is killed with all its children, except servers, which have their own sessions.
 """
 
 from __future__ import annotations
@@ -46,11 +45,11 @@ class LocalControl:
             async with asyncio.timeout(timeout_s):
                 stdout, stderr = await shell.communicate(input or None)
         except TimeoutError as error:
-            raise self._error(f"`{command.splitlines()[0][:60]}` did not end within {timeout_s:g} s") from error
+            raise self._error(f"`{command.splitlines()[0][:60]}` timed out after {timeout_s:g} s") from error
         finally:
             await _kill(shell)
         if shell.returncode and self.through and stderr.startswith(f"{self.through[0]}:".encode()):
-            raise self._error("the server of its disk has ended, and nothing can be started on the node any more")
+            raise self._error("its FUSE disk process has exited, so no more commands can run on it")
         return CommandResult(shell.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def read_file(self, path: str) -> bytes:
@@ -60,7 +59,7 @@ class LocalControl:
             raise self._error(f"could not read {path}: {error.strerror}") from error
 
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        """Replaces the file atomically: no reader ever sees half of it."""
+        """Replace the file atomically."""
         scratch = Path(f"{path}.new{next(self._names)}")
 
         def write() -> None:

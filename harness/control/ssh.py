@@ -25,9 +25,9 @@ from typing import Final, TypeVar
 
 import paramiko
 
-from raftstorm.harness.control.atomic_write import receiving
-from raftstorm.harness.control.deadline import ending, left
-from raftstorm.harness.control.ssh_login import LOG, Endpoint, Refused, dial
+from raftstorm.harness.control.atomic_write import atomic_write_command
+from raftstorm.harness.control.deadline import abort_at_deadline, seconds_left
+from raftstorm.harness.control.ssh_login import LOG, Endpoint, LoginRefused, connect_and_log_in
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import CommandResult
 
@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 THREADS: Final = 8
 """The maximum number of concurrent commands per node."""
-DIAL_TIMEOUT_S: Final = 10.0
+CONNECT_TIMEOUT_S: Final = 10.0
 FILE_TIMEOUT_S: Final = 120.0
 _RETRY_INTERVAL_S: Final = 0.04
 _CHUNK_BYTES: Final = 1 << 18
@@ -44,7 +44,7 @@ _WINDOW_BYTES: Final = 1 << 24
 still open hangs until its time is up."""
 
 logging.getLogger(LOG).addHandler(logging.NullHandler())
-# Each failure is also an exception; the log would have tracebacks of dialling before the daemon listens.
+# Failures are raised as exceptions anyway, and the log would fill with attempts made before sshd listens.
 logging.getLogger(LOG).setLevel(logging.CRITICAL)
 
 
@@ -56,19 +56,19 @@ class SshControl:
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-{endpoint.name}")
         self._opening = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
         """A separate pool for opening channels, which cannot be cancelled."""
-        self._dialling = threading.Lock()
+        self._connect_lock = threading.Lock()
         self._transport: paramiko.Transport | None = None
         self._closed = False
-        self.marks: Mapping[str, str] = {}
+        self.tags: Mapping[str, str] = {}
         """Environment variables that tag all later commands. They require `Endpoint.through`."""
 
     @property
     def name(self) -> str:
         return self._endpoint.name
 
-    async def connect(self, *, timeout_s: float = DIAL_TIMEOUT_S) -> None:
+    async def connect(self, *, timeout_s: float = CONNECT_TIMEOUT_S) -> None:
         """Retry until sshd responds, for a node that is still starting. Raises ControlError."""
-        await self._in_thread(lambda: self._dial_until(time.monotonic() + timeout_s))
+        await self._in_thread(lambda: self._connect_until(time.monotonic() + timeout_s))
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         code, stdout, stderr = await self._execute(command, input, timeout_s)
@@ -80,8 +80,8 @@ class SshControl:
         return stdout
 
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        """Replaces the file atomically: no reader ever sees half of it."""
-        code, _, stderr = await self._execute(receiving(path, len(data), mode=mode), data, FILE_TIMEOUT_S)
+        """Replace the file atomically."""
+        code, _, stderr = await self._execute(atomic_write_command(path, len(data), mode=mode), data, FILE_TIMEOUT_S)
         self._check_file(f"write {path}", code, stderr)
 
     async def upload(self, path: str, data: bytes) -> None:
@@ -92,9 +92,9 @@ class SshControl:
         """Disconnect, failing any running commands with ControlError. Idempotent."""
         self._closed = True
         # Not in the pool, whose threads may all be waiting for the very connection that we close.
-        await asyncio.to_thread(self._hang_up)
+        await asyncio.to_thread(self._disconnect)
 
-    # From here on: in threads.
+    # The rest runs in the thread pool.
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         if self._closed:
@@ -107,10 +107,10 @@ class SshControl:
             return work()
         except ControlError:
             raise
-        except Refused as error:
+        except LoginRefused as error:
             raise self._error(str(error)) from error
         except TimeoutError as error:
-            raise self._error("did not answer in time") from error
+            raise self._error("it did not respond in time") from error
         except (paramiko.SSHException, EOFError, OSError) as error:
             raise self._error(f"the SSH connection broke ({str(error) or type(error).__name__})") from error
 
@@ -135,7 +135,7 @@ class SshControl:
                 stderr = b"".join(_read(channel.recv_stderr))
                 return _exit_code(channel), stdout, stderr
         except TimeoutError as error:
-            raise self._error(f"`{_short(command)}` did not end within {timeout_s:g} s") from error
+            raise self._error(f"`{_short(command)}` timed out after {timeout_s:g} s") from error
 
     def _upload(self, path: str, data: bytes) -> None:
         deadline = time.monotonic() + FILE_TIMEOUT_S
@@ -156,15 +156,15 @@ class SshControl:
         script = _script(command, data)
         if not self._endpoint.through:
             return script
-        marks = [f"{name}={value}" for name, value in self.marks.items()]
-        return f"{self._endpoint.through} {shlex.join([*marks, 'sh', '-c', script])}"
+        tags = [f"{name}={value}" for name, value in self.tags.items()]
+        return f"{self._endpoint.through} {shlex.join([*tags, 'sh', '-c', script])}"
 
     @contextmanager
     def _channel(self, deadline: float) -> Iterator[paramiko.Channel]:
         """Open a channel that is closed at the deadline, which unblocks its readers."""
         channel = self._open(self._connected(deadline), deadline)
         try:
-            with ending(lambda: _close(channel), deadline):
+            with abort_at_deadline(lambda: _close(channel), deadline):
                 yield channel
         finally:
             _close(channel)
@@ -172,41 +172,41 @@ class SshControl:
     def _open(self, transport: paramiko.Transport, deadline: float) -> paramiko.Channel:
         opening = self._opening.submit(transport.open_session, window_size=_WINDOW_BYTES, timeout=math.inf)
         try:
-            return opening.result(left(deadline))
+            return opening.result(seconds_left(deadline))
         except TimeoutError:
             opening.add_done_callback(_close_late)
             opening.cancel()
             raise
 
     def _connected(self, deadline: float) -> paramiko.Transport:
-        with self._dialling:
+        with self._connect_lock:
             if self._transport is None or not self._transport.is_active():
-                self._transport = self._dial(min(deadline, time.monotonic() + DIAL_TIMEOUT_S))
-                if self._closed:  # closed meanwhile: nobody else would hang up
+                self._transport = self._log_in(min(deadline, time.monotonic() + CONNECT_TIMEOUT_S))
+                if self._closed:  # `close` ran meanwhile and missed this transport
                     self._transport.close()
                     raise self._error("the connection is closed")
             return self._transport
 
-    def _dial_until(self, deadline: float) -> None:
+    def _connect_until(self, deadline: float) -> None:
         while True:
             try:
                 self._connected(deadline)
                 return
             except (paramiko.SSHException, EOFError, OSError) as error:
                 # A container's published port accepts connections, and drops them, before the daemon listens.
-                if isinstance(error, Refused) or time.monotonic() + _RETRY_INTERVAL_S > deadline:
+                if isinstance(error, LoginRefused) or time.monotonic() + _RETRY_INTERVAL_S > deadline:
                     raise
                 time.sleep(_RETRY_INTERVAL_S)
 
-    def _dial(self, deadline: float) -> paramiko.Transport:
+    def _log_in(self, deadline: float) -> paramiko.Transport:
         if self._closed:
             raise self._error("the connection is closed")
-        transport, accepted = dial(self._endpoint, deadline)
+        transport, accepted = connect_and_log_in(self._endpoint, deadline)
         # Next time, only this one is offered: an agent may have many.
         self._endpoint = replace(self._endpoint, client_keys=(accepted,))
         return transport
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         transport = self._transport
         if transport is not None:
             transport.close()
@@ -215,7 +215,7 @@ class SshControl:
 
 
 def _script(command: str, data: bytes) -> str:
-    """The command, wrapped so that its channel stays open while we may still send (see the module)."""
+    """Wrap a command so that its channel stays open until all input has been sent."""
     if not data:
         return f"exec < /dev/null\n{command}"
     return f"(\n{command}\n)\ncode=$?\ncat > /dev/null\nexit $code"

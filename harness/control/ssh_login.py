@@ -14,18 +14,18 @@ from typing import Final
 
 import paramiko
 
-from raftstorm.harness.control.deadline import ending, left
+from raftstorm.harness.control.deadline import abort_at_deadline, seconds_left
 
 KEEPALIVE_S: Final = 15
 """The keepalive interval, which stops firewalls from dropping idle connections."""
-SILENCE_S: Final = 120
+DEAD_PEER_TIMEOUT_S: Final = 120
 """How long data may stay unacknowledged before the connection is given up."""
 LOG: Final = "raftstorm.ssh"
 _RSA: Final = ("rsa-sha2-512", "rsa-sha2-256")
 """The signature algorithms of an RSA key; the key itself is called ssh-rsa."""
 
 
-class Refused(paramiko.SSHException):
+class LoginRefused(paramiko.SSHException):
     """A permanent failure, such as a wrong host key or a rejected login."""
 
 
@@ -42,33 +42,33 @@ class Endpoint:
     through: str = ""
 
 
-def dial(endpoint: Endpoint, deadline: float) -> tuple[paramiko.Transport, paramiko.PKey]:
+def connect_and_log_in(endpoint: Endpoint, deadline: float) -> tuple[paramiko.Transport, paramiko.PKey]:
     """Connect and log in by a monotonic deadline. Return the transport and the accepted key.
 
     sshd disconnects after a few rejected keys, so the rest are tried on a new connection. Raises SSHException
-    (including Refused), EOFError or OSError.
+    (including LoginRefused), EOFError or OSError.
     """
     keys: Sequence[paramiko.PKey] = endpoint.client_keys
     while keys:
         transport = _handshake(endpoint, deadline)
         try:
-            with ending(partial(_hang_up, transport), deadline):
+            with abort_at_deadline(partial(_close, transport), deadline):
                 accepted, keys = _log_in(endpoint, transport, keys)
         except BaseException:
-            _hang_up(transport)
+            _close(transport)
             raise
         if accepted is not None:
             return transport, accepted
-        _hang_up(transport)
+        _close(transport)
     tried = "any of our keys" if len(endpoint.client_keys) > 1 else "our key"
-    raise Refused(
+    raise LoginRefused(
         f"Authentication failed: {endpoint.host} port {endpoint.port} does not accept {tried} for {endpoint.user}"
     )
 
 
 def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
     """Perform the SSH handshake and verify the host key."""
-    connection = socket.create_connection((endpoint.host, endpoint.port), timeout=left(deadline))
+    connection = socket.create_connection((endpoint.host, endpoint.port), timeout=seconds_left(deadline))
     transport = paramiko.Transport(connection)
     try:
         _enable_keepalive(connection)
@@ -76,16 +76,16 @@ def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
         transport.banner_timeout = transport.auth_timeout = transport.clear_to_send_timeout = math.inf
         options = transport.get_security_options()
         options.key_types = _algorithms(endpoint.host_keys, options.key_types)
-        with ending(partial(_hang_up, transport), deadline):
+        with abort_at_deadline(partial(_close, transport), deadline):
             transport.start_client()
         _check_host_key(endpoint, transport.get_remote_server_key())
     except BaseException:
-        _hang_up(transport)
+        _close(transport)
         raise
     return transport
 
 
-def _hang_up(transport: paramiko.Transport) -> None:
+def _close(transport: paramiko.Transport) -> None:
     """Close the socket too, which paramiko leaves open before the handshake."""
     transport.close()
     transport.sock.close()
@@ -98,8 +98,8 @@ def _enable_keepalive(connection: socket.socket) -> None:
     for name, value in (
         ("TCP_KEEPIDLE", KEEPALIVE_S),
         ("TCP_KEEPINTVL", KEEPALIVE_S),
-        ("TCP_KEEPCNT", SILENCE_S // KEEPALIVE_S),
-        ("TCP_USER_TIMEOUT", SILENCE_S * 1000),
+        ("TCP_KEEPCNT", DEAD_PEER_TIMEOUT_S // KEEPALIVE_S),
+        ("TCP_USER_TIMEOUT", DEAD_PEER_TIMEOUT_S * 1000),
     ):
         if (option := getattr(socket, name, None)) is not None:  # not every system has them all
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
@@ -111,11 +111,11 @@ def _algorithms(keys: Iterable[paramiko.PKey], others: Iterable[str]) -> tuple[s
     return tuple(dict.fromkeys([*known, *others]))
 
 
-def _check_host_key(endpoint: Endpoint, shown: paramiko.PKey) -> None:
-    if shown not in endpoint.host_keys:
+def _check_host_key(endpoint: Endpoint, presented: paramiko.PKey) -> None:
+    if presented not in endpoint.host_keys:
         known = ", ".join(_fingerprint(key) for key in endpoint.host_keys)
-        raise Refused(
-            f"{endpoint.host} port {endpoint.port} shows the host key {_fingerprint(shown)}, but the known one "
+        raise LoginRefused(
+            f"{endpoint.host} port {endpoint.port} presents the host key {_fingerprint(presented)}, but the known one "
             f"is {known}: it is another host, was reinstalled, or is being impersonated"
         )
 
@@ -130,7 +130,7 @@ def _log_in(
     """Return the accepted key, or None and the keys to try on a new connection."""
     for index, key in enumerate(keys):
         try:
-            wanted = transport.auth_publickey(endpoint.user, key)
+            further_methods = transport.auth_publickey(endpoint.user, key)
         except paramiko.BadAuthenticationType:
             break
         except paramiko.AuthenticationException:
@@ -138,7 +138,9 @@ def _log_in(
                 # The last one may not have been considered; but if it was the first, a retry would end the same.
                 return None, keys[max(index, 1) :]
             continue
-        if wanted:
-            raise Refused(f"{endpoint.host} port {endpoint.port} accepts our key, but also wants {' or '.join(wanted)}")
+        if further_methods:
+            raise LoginRefused(
+                f"{endpoint.host} port {endpoint.port} accepts our key but also needs {' or '.join(further_methods)}"
+            )
         return key, ()
     return None, ()

@@ -65,7 +65,7 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
         yield cluster
     finally:
         if experiment.keep and cluster.nodes:
-            cluster.leave()
+            cluster.detach()
             _report_kept(cluster, deployment.display)
         else:
             with deployment.phase("cluster down"):
@@ -107,7 +107,7 @@ async def _containers(deployment: Deployment) -> Cluster:
         deployment.plan.node_names,
         image=image,
         keep=experiment.keep,
-        frail_disks=experiment.faulty_disks,
+        faulty_disks=experiment.faulty_disks,
         clock_rates=deployment.plan.clock_rates,
         ports=_declared_ports(experiment),
     )
@@ -143,8 +143,8 @@ async def _hosts(deployment: Deployment) -> Cluster:
         deployment.name,
         hosts,
         needs={plugins.load("fault", kind).needs for kind in experiment.nemesis},
-        demands=_prerequisites(experiment) | (tcpdump.PREREQUISITES if experiment.tcpdump else {}),
-        say=deployment.display.say,
+        prerequisites=_prerequisites(experiment) | (tcpdump.PREREQUISITES if experiment.tcpdump else {}),
+        notify=deployment.display.say,
         keep=experiment.keep,
         clock_rates=deployment.plan.clock_rates,
         ports=_declared_ports(experiment),
@@ -162,9 +162,9 @@ async def _processes(deployment: Deployment) -> Cluster:
     return LocalCluster(
         deployment.name,
         deployment.plan.node_names,
-        demands=_prerequisites(experiment),
+        prerequisites=_prerequisites(experiment),
         keep=experiment.keep,
-        frail_disks=experiment.faulty_disks,
+        faulty_disks=experiment.faulty_disks,
         clock_rates=deployment.plan.clock_rates,
         ports=_declared_ports(experiment),
     )
@@ -226,14 +226,14 @@ def _image(experiment: Experiment, display: Display, note: Callable[[str], None]
 
 def _check_limits(faults: Sequence[str], client: DockerClient) -> None:
     """Raises BadInput if a fault needs resource limits that the engine does not support."""
-    from raftstorm.harness.cluster.docker.engine import told
-    from raftstorm.harness.cluster.docker.limits import why_none
+    from raftstorm.harness.cluster.docker.engine import engine_errors
+    from raftstorm.harness.cluster.docker.limits import unsupported_reason
 
     limiting = [kind for kind in faults if plugins.load("fault", kind).needs == "limits"]
     if not limiting:
         return
-    with told("report its configuration"):
-        reason = why_none(client.info())
+    with engine_errors("report its configuration"):
+        reason = unsupported_reason(client.info())
     if reason:
         others = ",".join(kind for kind in faults if kind not in limiting) or "usual"
         raise BadInput(f"There are no {' and '.join(limiting)} faults here, since {reason}: give --nemesis {others}.")

@@ -216,11 +216,11 @@ class Runner:
 
     async def _drive(self, world: RealWorld, cluster: Cluster, monitor: Monitor, recorder: Recorder) -> None:
         """Runs the clients and faults. From here on, harness errors are recorded instead of raised."""
-        capabilities = cluster.able(world, self._system).without(
+        capabilities = cluster.capabilities(world, self._system).without(
             find_limitations(self._experiment, self._plan.inventory)
         )
         environment = Environment(world, self._system, cluster.nodes, capabilities)
-        shapes = limited_variants(self._experiment.cluster, frail_disks=self._experiment.faulty_disks)
+        shapes = limited_variants(self._experiment.cluster, faulty_disks=self._experiment.faulty_disks)
         manual_faults = restrict_variants(kinds_for(capabilities), shapes)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
         if self._coordinator.steering is not None:

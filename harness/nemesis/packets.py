@@ -17,7 +17,7 @@ from raftstorm.harness.nemesis.fault import ClusterView, NoTarget, Variant, requ
 from raftstorm.harness.nemesis.link_sets import both_ways, one_way
 from raftstorm.harness.nemesis.targets import log_uniform
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Link
-from raftstorm.harness.on_nodes.impairment import NAMES, Impairment
+from raftstorm.harness.on_nodes.impairment import FIELD_NAMES, Impairment
 from raftstorm.harness.world import Future, World
 
 LOSSY: Final = "lossy"
@@ -114,7 +114,7 @@ class PacketFault:
 
     def exact(self, details: Mapping[str, Any], view: ClusterView) -> ImpairedLinks:
         """Accept `links` and the fields of `Impairment`."""
-        check_names(details, ["links", *NAMES], "a packets fault")
+        check_names(details, ["links", *FIELD_NAMES], "a packets fault")
         clogged = details.get("clogged", False)
         if not isinstance(clogged, bool):
             raise BadInput(f"'clogged' takes true or false, not {clogged!r}")
@@ -131,7 +131,7 @@ class PacketFault:
         return ImpairedLinks(links(details, view), impairment)
 
     def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        shape = {name: value[name] for name in NAMES if name in value}
+        shape = {name: value[name] for name in FIELD_NAMES if name in value}
         return {"links": [link.split("->") for link in value["links"]], **shape}
 
 

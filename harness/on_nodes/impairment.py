@@ -29,13 +29,12 @@ class Impairment:
     """Packets wait until the fault ends."""
 
     def as_dict(self) -> dict[str, Any]:
-        """The effects that are present, by name."""
-        return {name: value for name in NAMES if (value := getattr(self, name))}
+        """Return the fields that differ from their defaults."""
+        return {name: value for name in FIELD_NAMES if (value := getattr(self, name))}
 
 
-NAMES: Final = tuple(field.name for field in fields(Impairment))
-FREE: Final = Impairment()
-"""A link without impairments."""
+FIELD_NAMES: Final = tuple(field.name for field in fields(Impairment))
+NO_IMPAIRMENT: Final = Impairment()
 FIRST_PROBE_PORT: Final = 61440
 """The start of the port range for reachability probes, which packet faults never affect."""
 
@@ -44,7 +43,7 @@ def combine(impairments: Iterable[Impairment]) -> Impairment:
     """Combine impairments: probabilities are independent, delays add up, and the lowest bandwidth wins."""
     listed = list(impairments)
     if not listed:
-        return FREE
+        return NO_IMPAIRMENT
     if len(listed) == 1:
         return listed[0]
     bandwidths = [one.bytes_per_s for one in listed if one.bytes_per_s]

@@ -13,39 +13,39 @@ import posix
 import sys
 import time
 
-MOST = 1000
+MAX_SCORE_ADJ = 1000
 """The server's oom_score_adj."""
-BELOW = 20
+SCORE_MARGIN = 20
 """The margin below the server's score, which allows for page tables and rounding."""
-LEAST_BYTES = 1 << 20
+MIN_STEP_BYTES = 1 << 20
 OWN_BYTES = 16 << 20
 """An upper estimate of the interpreter's own memory."""
 GONE = ("Z", "X")
 STOPPED = {"T", "t", *GONE}
 SIGKILL = 1 << 8
 """The SIGKILL bit in a mask of pending signals."""
-STOP_S = 0.3
+STOP_TIMEOUT_S = 0.3
 """How long to wait for the server's threads to stop. One that is blocked on a slow disk never does."""
-LOOK_AGAIN_S = 0.002
+POLL_INTERVAL_S = 0.002
 
 
-def take(pid: int, limit_bytes: int) -> int:
+def allocate(pid: int, limit_bytes: int) -> int:
     server = 1024 * int(status(pid).get("RssAnon", "0"))
     step = step_bytes(server)
-    taken: list[bytes] = []
+    blocks: list[bytes] = []
     await_stopped(pid)
-    add(pid, MOST)
-    while len(taken) * step < limit_bytes and not ended(status(pid)):
-        mine = OWN_BYTES + (len(taken) + 1) * step
-        add("self", score(server, mine, limit_bytes))
-        taken.append(bytes([1]) * step)
-    return len(taken) * step
+    set_score_adj(pid, MAX_SCORE_ADJ)
+    while len(blocks) * step < limit_bytes and not is_dying(status(pid)):
+        own = OWN_BYTES + (len(blocks) + 1) * step
+        set_score_adj("self", score(server, own, limit_bytes))
+        blocks.append(bytes([1]) * step)
+    return len(blocks) * step
 
 
 def await_stopped(pid: int) -> None:
-    deadline_s = time.monotonic() + STOP_S
+    deadline_s = time.monotonic() + STOP_TIMEOUT_S
     while not threads(pid) <= STOPPED and time.monotonic() < deadline_s:
-        time.sleep(LOOK_AGAIN_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 def threads(pid: int) -> set[str]:
@@ -56,33 +56,35 @@ def threads(pid: int) -> set[str]:
         return set()
 
 
-def ended(fields: dict[str, str]) -> bool:
+def is_dying(fields: dict[str, str]) -> bool:
     """Return True if the process has exited or has SIGKILL pending. Allocating more would then starve its disk."""
     killed = any(int(fields.get(name, "0"), 16) & SIGKILL for name in ("SigPnd", "ShdPnd"))
     return killed or fields.get("State", "X") in GONE
 
 
-def score(server_bytes: int, mine_bytes: int, limit_bytes: int) -> int:
+def score(server_bytes: int, own_bytes: int, limit_bytes: int) -> int:
     """Return the oom_score_adj that ranks this process just below the server and above all others."""
-    return min(max(MOST - BELOW + MOST * (server_bytes - mine_bytes) // limit_bytes, 0), MOST - BELOW)
+    return min(
+        max(MAX_SCORE_ADJ - SCORE_MARGIN + MAX_SCORE_ADJ * (server_bytes - own_bytes) // limit_bytes, 0),
+        MAX_SCORE_ADJ - SCORE_MARGIN,
+    )
 
 
-def add(process: int | str, thousandths: int) -> None:
-    """Sets the kernel's adjustment for a process, if it exists."""
+def set_score_adj(process: int | str, thousandths: int) -> None:
     try:
-        with open(f"/proc/{process}/oom_score_adj", "w") as added:
-            added.write(str(thousandths))
+        with open(f"/proc/{process}/oom_score_adj", "w") as file:
+            file.write(str(thousandths))
     except (FileNotFoundError, ProcessLookupError):
         pass
 
 
 def step_bytes(server_bytes: int) -> int:
     """Return the allocation size. Smaller steps cause page cache thrashing; larger ones make `score` too low."""
-    return max(3 * server_bytes // 2, LEAST_BYTES)
+    return max(3 * server_bytes // 2, MIN_STEP_BYTES)
 
 
 def status(pid: int | str) -> dict[str, str]:
-    """What the kernel reports about a process: the first word of each field. Empty if it is gone."""
+    """Return the first word of each field in /proc/PID/status, or nothing if the process is gone."""
     try:
         with open(f"/proc/{pid}/status") as file:
             fields = [line.split() for line in file]
@@ -92,4 +94,4 @@ def status(pid: int | str) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    print(take(*map(int, sys.argv[1:])), flush=True)
+    print(allocate(*map(int, sys.argv[1:])), flush=True)

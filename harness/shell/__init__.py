@@ -17,12 +17,12 @@ from raftstorm.harness.system import ChangesMembers, ReplacesNodes, System, trai
 from raftstorm.harness.world import World
 
 
-def capabilities(world: World, nodes: Sequence[Node], system: System, *, frail_disks: bool = False) -> Capabilities:
+def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_disks: bool = False) -> Capabilities:
     """Return the capabilities of nodes with a root shell, plus those that the system itself provides."""
     processes = ShellProcesses(world, nodes, system)
     membership = system.membership(world, nodes) if isinstance(system, ChangesMembers) else None
     return Capabilities(
-        network=ShellNetwork(world, nodes, PacketFilter(answers_pass=traits(system).sends_as_dialled)),
+        network=ShellNetwork(world, nodes, PacketFilter(allow_replies=traits(system).sends_as_dialled)),
         processes=processes,
         clocks=ShellClocks(world, nodes, system),
         packets=ShellPackets(world, nodes),
@@ -32,7 +32,7 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, frail_d
             if isinstance(system, ReplacesNodes) and membership is not None
             else None
         ),
-        power=ShellPower(world, nodes, system) if frail_disks else None,
-        disks=ShellDisks(world, nodes, system) if frail_disks else None,
+        power=ShellPower(world, nodes, system) if faulty_disks else None,
+        disks=ShellDisks(world, nodes, system) if faulty_disks else None,
         shell=ShellCommands(world, nodes, system),
     )

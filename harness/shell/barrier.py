@@ -8,21 +8,21 @@ from typing import Protocol
 from raftstorm.harness.node import Node
 from raftstorm.harness.shell import firewall
 from raftstorm.harness.shell.firewall import Chains
-from raftstorm.harness.shell.probe import address, probe
+from raftstorm.harness.shell.probe import peer_host_and_port, probe
 
 
 class Barrier(Protocol):
     """Blocks traffic between nodes. All methods may raise FaultError or ControlError."""
 
     @property
-    def counted(self) -> str:
+    def counter_key(self) -> str:
         """The evidence key for the counters that `held` returns."""
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
         """Block all traffic from these sources to the node. Idempotent."""
 
     async def unblock(self, node: Node, fault: str) -> None:
-        """Removes what `block` added for this fault, if it is there."""
+        """Remove this fault's rules. Idempotent."""
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
         """Return how much traffic this fault has blocked, by source."""
@@ -30,8 +30,8 @@ class Barrier(Protocol):
     async def leftovers(self, node: Node) -> list[str]:
         """Return the names of all fault rules on the node."""
 
-    def rule_of(self, fault: str) -> str:
-        """The name that `leftovers` gives to the rule of this fault."""
+    def rule_name(self, fault: str) -> str:
+        """Return the name under which `leftovers` lists this fault's rule."""
 
     async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:
         """Return "open", "refused", "silent" or an errno name for each target."""
@@ -44,19 +44,21 @@ class PacketFilter:
     both directions.
     """
 
-    counted = "dropped_packets"
+    counter_key = "dropped_packets"
 
-    def __init__(self, *, answers_pass: bool = False, chains: Chains | None = None) -> None:
-        self._allow_replies = answers_pass
+    def __init__(self, *, allow_replies: bool = False, chains: Chains | None = None) -> None:
+        self._allow_replies = allow_replies
         self._chains = chains or Chains()
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        answering = {name: address(source)[1] for name, source in sources.items()} if self._allow_replies else {}
-        spared, chain = self._chains.spared, self._chains.of(fault)
-        await firewall.block(node, chain, _addresses(sources), spared=spared, answering=answering)
+        reply_ports = (
+            {name: peer_host_and_port(source)[1] for name, source in sources.items()} if self._allow_replies else {}
+        )
+        exempt_ports, chain = self._chains.exempt_ports, self._chains.of(fault)
+        await firewall.block(node, chain, _addresses(sources), exempt_ports=exempt_ports, reply_ports=reply_ports)
 
     async def unblock(self, node: Node, fault: str) -> None:
-        await firewall.unblock(node, self._chains.of(fault))
+        await firewall.remove_chain(node, self._chains.of(fault))
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
         return await firewall.dropped(node, self._chains.of(fault), _addresses(sources))
@@ -64,7 +66,7 @@ class PacketFilter:
     async def leftovers(self, node: Node) -> list[str]:
         return self._chains.among(await firewall.leftovers(node))
 
-    def rule_of(self, fault: str) -> str:
+    def rule_name(self, fault: str) -> str:
         return self._chains.of(fault)
 
     async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:
@@ -72,4 +74,4 @@ class PacketFilter:
 
 
 def _addresses(sources: Mapping[str, Node]) -> dict[str, str]:
-    return {name: address(node)[0] for name, node in sources.items()}
+    return {name: peer_host_and_port(node)[0] for name, node in sources.items()}

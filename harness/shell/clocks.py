@@ -16,7 +16,7 @@ from typing import Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
-from raftstorm.harness.shell.execution import Details, FaultError, on_each, run, script
+from raftstorm.harness.shell.execution import Details, FaultError, on_each, python_command, run
 from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state
 from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.system import System
@@ -133,7 +133,7 @@ class ShellClocks:
     async def _epoch(self, clock: _NodeClock) -> int:
         now = self._world.now()
         if clock.epoch_read_ns is None or now - clock.epoch_read_ns > EPOCH_AGE_NS:
-            clock.epoch_ns = int(await run(clock.node, script(clock.node, _EPOCH_SCRIPT)))
+            clock.epoch_ns = int(await run(clock.node, python_command(clock.node, _EPOCH_SCRIPT)))
             clock.epoch_read_ns = now
         return clock.epoch_ns
 

@@ -1,4 +1,4 @@
-"""The user's own commands on nodes, for faults that only one system has: a failpoint, a setting, a compaction."""
+"""Runs the commands of user-defined shell faults on nodes."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
-MOST_PRINTED: Final = 1000
+MAX_OUTPUT_CHARS: Final = 1000
 """The number of trailing output characters kept as evidence per node."""
-OVER: Final = 1
+INACTIVE_EXIT_CODE: Final = 1
 """The exit code with which a probe reports a healed fault. Any other failure is inconclusive."""
 
 
@@ -37,15 +37,17 @@ class ShellCommands:
         return await self._each(names, probe, 0)
 
     async def verify_inactive(self, fault: str, names: Collection[str], probe: str) -> Evidence:
-        found = await self._each(names, probe, OVER)
-        if found.effective:
+        result = await self._each(names, probe, INACTIVE_EXIT_CODE)
+        if result.effective:
             self._probes.pop(fault, None)
-        return found
+        return result
 
     async def verify_healed(self) -> Evidence:
-        found = {fault: await self._each(names, probe, OVER) for fault, (names, probe) in self._probes.items()}
-        errors = [f"{fault}: {each.reason}" for fault, each in found.items() if not each.effective]
-        return evidence({fault: each.details for fault, each in found.items()}, errors)
+        result = {
+            fault: await self._each(names, probe, INACTIVE_EXIT_CODE) for fault, (names, probe) in self._probes.items()
+        }
+        errors = [f"{fault}: {each.reason}" for fault, each in result.items() if not each.effective]
+        return evidence({fault: each.details for fault, each in result.items()}, errors)
 
     async def _each(
         self, names: Collection[str], command: str, expected_code: int, timeout_s: float = 10.0
@@ -57,8 +59,10 @@ class ShellCommands:
         line = shlex.join(["env", *_environment(node, await node_pid(self._system, node)), "sh", "-c", command])
         result = await node.control.run(line, timeout_s=timeout_s)
         if result.exit_code != expected_code:
-            raise FaultError(f"{node.name}: `{command}`: {reason(result) if result.exit_code else 'it still holds'}")
-        return {"exit_code": result.exit_code, "printed": result.stdout.strip()[-MOST_PRINTED:]}
+            raise FaultError(
+                f"{node.name}: `{command}`: {reason(result) if result.exit_code else 'the fault is still active'}"
+            )
+        return {"exit_code": result.exit_code, "printed": result.stdout.strip()[-MAX_OUTPUT_CHARS:]}
 
 
 def _environment(node: Node, pid: int | None) -> list[str]:

@@ -34,7 +34,7 @@ class Damage(NamedTuple):
 
 
 def choose_damage(
-    files: Iterable[SyncedFile], harm: Corruption, rng: Random, among: Sequence[str] = ANY
+    files: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
 ) -> Damage | None:
     """Choose random damage in a file that matches one of the patterns, or return None if there is none.
 
@@ -42,7 +42,7 @@ def choose_damage(
     """
     *older, last = sorted(files) or [SyncedFile("", 0, 0)]
     candidates = [(file.path, file.size) for file in older]
-    if harm is Corruption.BIT_FLIP:
+    if corruption is Corruption.BIT_FLIP:
         candidates.append((last.path, last.settled))
     groups = [
         [candidate for candidate in candidates if candidate[1] and fnmatchcase(candidate[0], pattern)]
@@ -51,17 +51,17 @@ def choose_damage(
     if not any(groups):
         return None
     path, size = rng.choice(rng.choice([group for group in groups if group]))
-    return Damage(path, rng.randrange(size), rng.randrange(8) if harm is Corruption.BIT_FLIP else None)
+    return Damage(path, rng.randrange(size), rng.randrange(8) if corruption is Corruption.BIT_FLIP else None)
 
 
-def patterns(system: System, stored: FileKind | None) -> Sequence[str]:
+def file_patterns(system: System, file_kind: FileKind | None) -> Sequence[str]:
     """Return the system's glob patterns for one kind of file, or for all kinds."""
     if files := traits(system).files:
-        return [*files.values()] if stored is None else [files[stored]]
-    return ANY if stored is None else ()
+        return [*files.values()] if file_kind is None else [files[file_kind]]
+    return ANY if file_kind is None else ()
 
 
-def too_many(damaged: Collection[str], nodes: Collection[str]) -> str | None:
+def majority_error(damaged: Collection[str], nodes: Collection[str]) -> str | None:
     """Return an error message unless the damaged nodes are a minority."""
     if 2 * len(damaged) < len(nodes):
         return None

@@ -20,28 +20,28 @@ class FaultError(Exception):
 
 
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
-    """The command's stdout. Raises FaultError if it fails, and ControlError if the node cannot be reached."""
+    """Return a command's stdout. Raises FaultError if it fails, and ControlError if the node is unreachable."""
     result = await node.control.run(command, input=input, timeout_s=timeout_s)
     if result.exit_code != 0:
         raise FaultError(f"{node.name}: {reason(result)}")
     return result.stdout
 
 
-def script(node: Node, source: str, *arguments: str) -> str:
-    """The command for a Python script that needs only the standard library, started as fast as possible."""
+def python_command(node: Node, source: str, *arguments: str) -> str:
+    """Return a command that runs a standard-library script with minimal start-up time."""
     return shlex.join([node.layout.python, "-S", "-E", "-c", source, *arguments])
 
 
 def reason(result: CommandResult) -> str:
-    """Why a command failed, in one line."""
+    """Return the last line of a failed command's output."""
     lines = (result.stderr or result.stdout).strip().splitlines()
     return lines[-1] if lines else f"exit code {result.exit_code}"
 
 
 def evidence(details: Mapping[str, Any], errors: Iterable[str]) -> Evidence:
     """Build evidence that is effective only if there are no errors."""
-    listed = list(errors)
-    return Evidence(effective=not listed, details=dict(details), reason="; ".join(listed) or None)
+    messages = list(errors)
+    return Evidence(effective=not messages, details=dict(details), reason="; ".join(messages) or None)
 
 
 async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:

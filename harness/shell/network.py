@@ -24,7 +24,7 @@ from raftstorm.harness.world.gather import gather
 
 CUT_PROBE_S: Final = 0.25
 """The silence that counts as a cut. A response normally takes 0.1 ms."""
-CUT_PROOFS: Final = 3
+MAX_VERIFY_ATTEMPTS: Final = 3
 """The number of verification attempts, since a packet can outlast a probe on a busy machine."""
 HEALED_PROBE_S: Final = 1.0
 """The probe timeout when a link is expected to work."""
@@ -56,14 +56,14 @@ class ShellNetwork:
         sources = self._sources(links)
         blocks = {name: self._blocker.block(self._nodes[name], fault, sources[name]) for name in sources}
         await gather(self._world, blocks, name="cut")
-        proof = await self._verify_cut(fault, links, sources)
-        for _ in range(CUT_PROOFS - 1):
-            if proof.effective:
+        result = await self._verify_cut(fault, links, sources)
+        for _ in range(MAX_VERIFY_ATTEMPTS - 1):
+            if result.effective:
                 break
-            proof = await self._verify_cut(fault, links, sources)
+            result = await self._verify_cut(fault, links, sources)
         if bypasses := await self._bypasses(fault, links):
-            return evidence(proof.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
-        return proof
+            return evidence(result.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
+        return result
 
     async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
         return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
@@ -75,12 +75,12 @@ class ShellNetwork:
         counts = {name: self._blocker.held(self._nodes[name], fault, sources[name]) for name in sources}
         held = await gather(self._world, counts, name="count")
         reached = [f"{link.source} still reaches {link.target}" for link in outcomes if outcomes[link] != SILENT]
-        unproven = [
+        unverified = [
             f"{link.target} has dropped nothing from {link.source}"
             for link in sorted(links)
             if not held[link.target][link.source] and not self._others_cut(link, fault)
         ]
-        return evidence({"probes": by_link(outcomes), self._blocker.counted: held}, reached + unproven)
+        return evidence({"probes": by_link(outcomes), self._blocker.counter_key: held}, reached + unverified)
 
     async def heal(self, fault: str) -> Evidence:
         try:
@@ -96,21 +96,25 @@ class ShellNetwork:
         bypasses = await self._bypasses(fault, links)
         unblocks = {name: self._blocker.unblock(self._nodes[name], fault) for name in targets}
         await gather(self._world, unblocks, name="heal")
-        left = await self._leftovers(targets)
+        leftovers = await self._leftovers(targets)
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
-        kept = [f"{name} still has the rules of {fault}" for name in left if self._blocker.rule_of(fault) in left[name]]
+        kept = [
+            f"{name} still has the rules of {fault}"
+            for name in leftovers
+            if self._blocker.rule_name(fault) in leftovers[name]
+        ]
         details = {"probes": by_link(outcomes), "rules_left": kept, **({BYPASS: bypasses} if bypasses else {})}
-        return evidence(details, kept + unreached(outcomes))
+        return evidence(details, kept + unreachable_errors(outcomes))
 
     async def verify_healed(self) -> Evidence:
         pairs = [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
         try:
-            left = await self._leftovers(self._nodes)
+            leftovers = await self._leftovers(self._nodes)
             outcomes = await self._probe(pairs, HEALED_PROBE_S)
         except FaultError as error:
             return evidence({}, [str(error)])
-        kept = [f"{name} still has the rules {', '.join(left[name])}" for name in left if left[name]]
-        return evidence({"probes": by_link(outcomes)}, kept + unreached(outcomes))
+        kept = [f"{name} still has the rules {', '.join(leftovers[name])}" for name in leftovers if leftovers[name]]
+        return evidence({"probes": by_link(outcomes)}, kept + unreachable_errors(outcomes))
 
     def _sources(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
         """Group the links' source nodes by target."""
@@ -145,7 +149,7 @@ class ShellNetwork:
         )
 
 
-def unreached(outcomes: Mapping[Link, str]) -> list[str]:
+def unreachable_errors(outcomes: Mapping[Link, str]) -> list[str]:
     return [
         f"{link.source} does not reach {link.target} ({outcome})"
         for link, outcome in outcomes.items()

@@ -12,30 +12,30 @@ from typing import Any, Final
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import IN_FORCE, Evidence, Link
-from raftstorm.harness.on_nodes.impairment import FREE, Impairment, combine
+from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT, Impairment, combine
 from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, run
 from raftstorm.harness.shell.network import by_link
-from raftstorm.harness.shell.probe import SILENT, address, probe
-from raftstorm.harness.shell.program import call
+from raftstorm.harness.shell.probe import SILENT, peer_host_and_port, probe
+from raftstorm.harness.shell.program import run_program
 from raftstorm.harness.shell.queueing import PROGRAM, Queueing
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
 from raftstorm.harness.world.sync import Lock
 
-SHOW_S: Final = 2.0
+MEASURE_S: Final = 2.0
 """The time allowed for a measurement, on top of the injected delay."""
-MOST_SHOW_S: Final = 7.0
-PROOFS_S: Final = 3.0
+MAX_MEASURE_S: Final = 7.0
+VERIFY_TIMEOUT_S: Final = 3.0
 """How long verification is retried on a busy machine. It is short, because the fault is already active."""
-REACH_S: Final = 0.3
-AS_BEFORE_S: Final = 0.005
+PROBE_TIMEOUT_S: Final = 0.3
+BASELINE_TOLERANCE_S: Final = 0.005
 """The most by which a healed link's fastest ping may exceed its baseline."""
-WIDTH_SLACK: Final = 1.3
+BANDWIDTH_TOLERANCE: Final = 1.3
 """The tolerance on measured bandwidth, since packets sent after a pause arrive early."""
 
-Both = tuple[Impairment, Impairment]
+ExpectedAndTotal = tuple[Impairment, Impairment]
 """The impairment to verify on a link, and the link's total impairment."""
-Seen = dict[str, Any]
+PingStats = dict[str, Any]
 """The ping statistics of one link."""
 
 
@@ -64,26 +64,28 @@ class ShellPackets:
                 await self._measure_baseline()
             # Recorded first, so that a partly applied fault is healed too.
             self._active[fault] = dict.fromkeys(links, impairment)
-            return await self._disturb(fault, sorted(links))
+            return await self._impair(fault, sorted(links))
         except FaultError as error:
             return evidence({}, [str(error)])
 
     async def verify_active(self, fault: str) -> Evidence:
-        return await self._on_targets(fault, lambda name: self._intact(name, fault), "holds")
+        return await self._on_targets(fault, lambda name: self._intact(name, fault), "verify")
 
     async def heal(self, fault: str) -> Evidence:
         self._healing.add(fault)
-        lifted = await self._on_targets(fault, lambda name: self._remove(name, fault), "calm")
-        if not lifted.effective:
-            return lifted
+        removed = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
+        if not removed.effective:
+            return removed
         links = self._active.get(fault, {})
         try:
-            measured, errors = await self._verify_unimpaired(link for link in links if self._on(link) is FREE)
+            measured, errors = await self._verify_unimpaired(
+                link for link in links if self._total_impairment(link) is NO_IMPAIRMENT
+            )
         except FaultError as error:
-            return evidence(lifted.details, [str(error)])
-        if not errors:  # otherwise it is still being lifted, so that it is checked again
+            return evidence(removed.details, [str(error)])
+        if not errors:  # otherwise it stays in `_healing`, to be verified again
             self._forget(fault)
-        return evidence(lifted.details | {"links": by_link(measured)}, errors)
+        return evidence(removed.details | {"links": by_link(measured)}, errors)
 
     async def verify_healed(self) -> Evidence:
         checks = {name: self._queue.leftovers(name) for name in self._nodes}
@@ -97,71 +99,73 @@ class ShellPackets:
     # Adding, removing
 
     def _forget(self, fault: str) -> None:
-        for noted in (self._active, self._kernels, self._initial_checksum_errors):
-            noted.pop(fault, None)
+        for by_fault in (self._active, self._kernels, self._initial_checksum_errors):
+            by_fault.pop(fault, None)
         self._healing.discard(fault)
 
-    async def _disturb(self, fault: str, links: Sequence[Link]) -> Evidence:
+    async def _impair(self, fault: str, links: Sequence[Link]) -> Evidence:
         corrupted = {link.target for link in links if self._active[fault][link].corrupt}
         self._initial_checksum_errors[fault] = await self._checksum_errors(corrupted)
-        began = self._world.now()
-        put = await self._on_targets(fault, lambda name: self._add(name, fault), "disturb")
-        if not put.effective:
-            return put
-        after = {IN_FORCE: round((self._world.now() - began) / 1e9, 3)}
-        deadline_ns = self._world.now() + int(PROOFS_S * 1e9)
-        proof = await self._verify(fault, links)
-        while not proof.effective and self._world.now() < deadline_ns:
-            proof = await self._verify(fault, links)
-        return Evidence(effective=proof.effective, details=put.details | after | proof.details, reason=proof.reason)
+        start_ns = self._world.now()
+        applied = await self._on_targets(fault, lambda name: self._add(name, fault), "impair")
+        if not applied.effective:
+            return applied
+        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}
+        deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
+        result = await self._verify(fault, links)
+        while not result.effective and self._world.now() < deadline_ns:
+            result = await self._verify(fault, links)
+        return Evidence(
+            effective=result.effective, details=applied.details | after | result.details, reason=result.reason
+        )
 
     async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
-        wanted = {link: self._on(link) for link in links}
-        measured = await self._measure(self._active[fault], wanted)
+        expected = {link: self._total_impairment(link) for link in links}
+        measured = await self._measure(self._active[fault], expected)
         cut = await self._cut(link for link in links if not measured[link]["answered"])
-        clogged = [link for link in links if wanted[link].clogged and not self._active[fault][link].clogged]
+        clogged = [link for link in links if expected[link].clogged and not self._active[fault][link].clogged]
         open_links = [link for link in links if link not in cut and link not in clogged]
-        corrupting = [link for link in open_links if self._active[fault][link].corrupt and not wanted[link].clogged]
+        corrupting = [link for link in open_links if self._active[fault][link].corrupt and not expected[link].clogged]
         checksum_errors = await self._new_checksum_errors(fault, {link.target for link in corrupting})
         hidden = {"cut": [link.label for link in cut], "clogged": [link.label for link in clogged]}
         details = {"links": by_link(measured), "checksum_errors": checksum_errors, **hidden}
         errors = [
             f"{link.label} {error}"
             for link in open_links
-            if (error := unproven(measured[link], self._active[fault][link], wanted[link]))
+            if (error := missing_effect(measured[link], self._active[fault][link], expected[link]))
         ]
         if not open_links:
-            errors.append("something else cuts or clogs all of these links")
+            errors.append("other faults cut or clog all of these links")
         shown = {name: value for name, value in details.items() if value}
-        return evidence(shown, errors + not_spoilt(checksum_errors))
+        return evidence(shown, errors + missing_checksum_errors(checksum_errors))
 
     async def _add(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
-            response = await self._queue.put(name, fault, _sources(self._active[fault], name), self._peers(name))
+            response = await self._queue.add_fault(name, fault, _sources(self._active[fault], name), self._peers(name))
             self._kernels.setdefault(fault, {})[name] = response.pop("kernel", {})
             return response
 
     async def _intact(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
-            return await self._queue.intact(name, fault)
+            return await self._queue.verify_active(name, fault)
 
     async def _remove(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
-            response = await self._queue.take(name, fault, self._peers(name))
+            response = await self._queue.remove_fault(name, fault, self._peers(name))
             before = self._kernels.get(fault, {}).get(name, {})
             after = response.pop("kernel", {})
             return response | {"kernel": {count: after[count] - before.get(count, after[count]) for count in after}}
 
     def _peers(self, name: str) -> dict[str, Impairment]:
         """Return the total impairment of each link to this node, by source."""
-        links = {link for fault in self._lasting() for link in self._active[fault]}
-        return {source: self._on(Link(source, name)) for source in _sources(links, name)}
+        links = {link for fault in self._applied_faults() for link in self._active[fault]}
+        return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
 
-    def _on(self, link: Link) -> Impairment:
+    def _total_impairment(self, link: Link) -> Impairment:
         """Return a link's total impairment."""
-        return combine(self._active[fault][link] for fault in self._lasting() if link in self._active[fault])
+        return combine(self._active[fault][link] for fault in self._applied_faults() if link in self._active[fault])
 
-    def _lasting(self) -> list[str]:
+    def _applied_faults(self) -> list[str]:
         """Return the active faults that are not being healed."""
         return sorted(self._active.keys() - self._healing)
 
@@ -171,33 +175,39 @@ class ShellPackets:
         response = await on_each(self._world, {target: action(target) for target in targets}, name=name)
         return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
 
-    # Proof
+    # Verification
 
     async def _measure_baseline(self) -> None:
         """Measure the baseline of the unimpaired links that have none yet."""
-        unknown = [link for link in self._all_links() if link not in self._baseline_ms and self._on(link) is FREE]
+        unknown = [
+            link
+            for link in self._all_links()
+            if link not in self._baseline_ms and self._total_impairment(link) is NO_IMPAIRMENT
+        ]
         if not unknown or (self._baseline_ms and self._active):
             return
-        free = dict.fromkeys(unknown, FREE)
+        free = dict.fromkeys(unknown, NO_IMPAIRMENT)
         for link, measured in (await self._measure(free, free)).items():
             if "round_trip_ms" in measured:
                 self._baseline_ms[link] = measured["round_trip_ms"][0]
 
-    async def _measure(self, wanted: Mapping[Link, Impairment], total: Mapping[Link, Impairment]) -> dict[Link, Seen]:
-        """Ping all links concurrently, looking for the `wanted` effects. Raises FaultError, ControlError."""
-        targets: dict[str, dict[str, Both]] = {}
-        for link in sorted(wanted):
-            targets.setdefault(link.source, {})[link.target] = wanted[link], total[link]
+    async def _measure(
+        self, expected: Mapping[Link, Impairment], total: Mapping[Link, Impairment]
+    ) -> dict[Link, PingStats]:
+        """Ping all links concurrently, looking for the `expected` effects. Raises FaultError, ControlError."""
+        targets: dict[str, dict[str, ExpectedAndTotal]] = {}
+        for link in sorted(expected):
+            targets.setdefault(link.source, {})[link.target] = expected[link], total[link]
         requests = {source: self._measure_from(source, targets[source]) for source in targets}
         response = await gather(self._world, requests, name="measure")
-        return {Link(source, target): response[source][target] for source, target in sorted(wanted)}
+        return {Link(source, target): response[source][target] for source, target in sorted(expected)}
 
-    async def _measure_from(self, source: str, targets: Mapping[str, Both]) -> dict[str, Seen]:
-        by_address = {address(self._nodes[target])[0]: target for target in targets}
+    async def _measure_from(self, source: str, targets: Mapping[str, ExpectedAndTotal]) -> dict[str, PingStats]:
+        by_address = {peer_host_and_port(self._nodes[target])[0]: target for target in targets}
         links = {each: [one.as_dict() for one in targets[target]] for each, target in by_address.items()}
-        takes_s = max(total.delay_s + total.jitter_s + total.slow_s for _, total in targets.values())
-        seconds = min(MOST_SHOW_S, SHOW_S + 3 * takes_s)
-        response, _ = await call(self._nodes[source], PROGRAM, "measure", {"links": links, "seconds": seconds})
+        max_delay_s = max(total.delay_s + total.jitter_s + total.slow_s for _, total in targets.values())
+        seconds = min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s)
+        response, _ = await run_program(self._nodes[source], PROGRAM, "measure", {"links": links, "seconds": seconds})
         return {by_address[each]: response[each] for each in response}
 
     async def _cut(self, silent: Iterable[Link]) -> list[Link]:
@@ -206,7 +216,9 @@ class ShellPackets:
         for source, target in silent:
             requests.setdefault(source, {})[target] = self._nodes[target]
         ports = self._queue.probes
-        probes = {name: probe(self._nodes[name], requests[name], timeout_s=REACH_S, ports=ports) for name in requests}
+        probes = {
+            name: probe(self._nodes[name], requests[name], timeout_s=PROBE_TIMEOUT_S, ports=ports) for name in requests
+        }
         outcomes = await gather(self._world, probes, name="reach")
         return [Link(source, to) for source in outcomes for to in outcomes[source] if outcomes[source][to] == SILENT]
 
@@ -220,18 +232,18 @@ class ShellPackets:
         output = await gather(self._world, reads, name="checksums")
         return {name: _snmp(output[name])["InCsumErrors"] for name in output}
 
-    async def _verify_unimpaired(self, links: Iterable[Link]) -> tuple[dict[Link, Seen], list[str]]:
+    async def _verify_unimpaired(self, links: Iterable[Link]) -> tuple[dict[Link, PingStats], list[str]]:
         """Measure healed links. Return the statistics, and an error for each link that is still impaired."""
         listed = sorted(links)
-        free = dict.fromkeys(listed, FREE)
+        free = dict.fromkeys(listed, NO_IMPAIRMENT)
         measured = await self._measure(free, free)
         slow = [link for link in listed if not measured[link]["shown"] or self._slower(link, measured[link])]
         cut = await self._cut(slow)
-        return measured, [f"{link.label} is not as before: {measured[link]}" for link in slow if link not in cut]
+        return measured, [f"{link.label} is still impaired: {measured[link]}" for link in slow if link not in cut]
 
-    def _slower(self, link: Link, measured: Seen) -> bool:
+    def _slower(self, link: Link, measured: PingStats) -> bool:
         baseline_ms = self._baseline_ms.get(link)
-        return baseline_ms is not None and measured["round_trip_ms"][0] > baseline_ms + AS_BEFORE_S * 1000
+        return baseline_ms is not None and measured["round_trip_ms"][0] > baseline_ms + BASELINE_TOLERANCE_S * 1000
 
     def _all_links(self) -> list[Link]:
         return [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
@@ -242,24 +254,28 @@ def _sources(links: Iterable[Link], target: str) -> list[str]:
     return sorted(link.source for link in links if link.target == target)
 
 
-def unproven(measured: Seen, wanted: Impairment, total: Impairment) -> str | None:
+def missing_effect(measured: PingStats, expected: Impairment, total: Impairment) -> str | None:
     """Describe an expected effect that the measurement does not show, or return None."""
     if not measured["shown"]:
-        return f"did not show {', '.join(wanted.as_dict())}: {measured}"
-    least_ms = 1000 * (total.delay_s - total.jitter_s)
-    quickest_ms = measured["round_trip_ms"][0] if "round_trip_ms" in measured else None  # there is none if all are lost
-    if not total.clogged and quickest_ms is not None and quickest_ms < least_ms:
-        return f"takes {quickest_ms:g} ms, not {least_ms:g} ms or more"
-    if wanted.bytes_per_s and not wanted.clogged and measured["bytes_per_s"] > WIDTH_SLACK * wanted.bytes_per_s:
-        return f"carries {measured['bytes_per_s']:g} bytes a second, not {wanted.bytes_per_s:g}"
+        return f"did not show {', '.join(expected.as_dict())}: {measured}"
+    min_ms = 1000 * (total.delay_s - total.jitter_s)
+    fastest_ms = measured["round_trip_ms"][0] if "round_trip_ms" in measured else None  # None if all pings were lost
+    if not total.clogged and fastest_ms is not None and fastest_ms < min_ms:
+        return f"takes {fastest_ms:g} ms, not {min_ms:g} ms or more"
+    if (
+        expected.bytes_per_s
+        and not expected.clogged
+        and measured["bytes_per_s"] > BANDWIDTH_TOLERANCE * expected.bytes_per_s
+    ):
+        return f"carries {measured['bytes_per_s']:g} bytes per second, not {expected.bytes_per_s:g}"
     return None
 
 
-def not_spoilt(checksum_errors: Mapping[str, int]) -> list[str]:
-    return [f"{name} has seen no wrong checksum" for name, count in checksum_errors.items() if count <= 0]
+def missing_checksum_errors(checksum_errors: Mapping[str, int]) -> list[str]:
+    return [f"{name} has counted no checksum error" for name, count in checksum_errors.items() if count <= 0]
 
 
 def _snmp(text: str) -> dict[str, int]:
-    """The counters of one protocol in /proc/net/snmp: a line of names and one of numbers."""
+    """Parse one protocol's counters from /proc/net/snmp: a line of names, then a line of values."""
     names, numbers = (line.split()[1:] for line in text.splitlines()[:2])
     return dict(zip(names, map(int, numbers), strict=True))

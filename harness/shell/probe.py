@@ -10,15 +10,14 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.execution import run, script
-from raftstorm.harness.shell.probe_ports import USUAL, ProbePorts
+from raftstorm.harness.shell.execution import python_command, run
+from raftstorm.harness.shell.probe_ports import DEFAULT_PROBE_PORTS, ProbePorts
 
 SILENT: Final = "silent"
-"""No answer within the time: the only outcome that proves a cut."""
+"""The outcome of a probe that timed out, and the only one that verifies a cut."""
 REACHED: Final = ("open", "refused")
 
-# _socket is the part of socket that is written in C: importing the whole of it takes longer than all the rest, and
-# every node of a busy machine pays for it at the same moment.
+# Importing socket instead of its C module _socket would take longer than the rest of the script.
 _SCRIPT: Final = """\
 import errno, os, select, sys, time
 from _socket import SOL_SOCKET, SO_ERROR, socket
@@ -56,16 +55,16 @@ for name, _ in dialing.values():
 """
 
 
-def address(node: Node) -> tuple[str, int]:
-    """The host and port at which other nodes reach its server."""
+def peer_host_and_port(node: Node) -> tuple[str, int]:
+    """Return the host and port at which other nodes reach a node's server."""
     host, _, port = node.peer_address.rpartition(":")
     return host, int(port)
 
 
 async def probe(
-    source: Node, targets: Mapping[str, Node], *, timeout_s: float, ports: ProbePorts = USUAL
+    source: Node, targets: Mapping[str, Node], *, timeout_s: float, ports: ProbePorts = DEFAULT_PROBE_PORTS
 ) -> dict[str, str]:
     """Return "open", "refused", "silent" or an errno name for each target. Raises FaultError, ControlError."""
-    words = [",".join(map(str, (name, *address(node)))) for name, node in targets.items()]
-    output = await run(source, script(source, _SCRIPT, str(timeout_s), *map(str, ports), *words))
+    arguments = [",".join(map(str, (name, *peer_host_and_port(node)))) for name, node in targets.items()]
+    output = await run(source, python_command(source, _SCRIPT, str(timeout_s), *map(str, ports), *arguments))
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}

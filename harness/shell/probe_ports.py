@@ -1,7 +1,6 @@
-"""The ports from which reachability is probed. Packet faults let TCP to and from them pass.
+"""Chooses the source ports of reachability probes, which packet faults exempt.
 
-No server's connection may get one of them by chance, or it would pass as well. So they are ports that the nodes'
-kernels do not assign by themselves, which each machine can configure.
+A server's connection on such a port would be exempt too, so the ports must lie outside every node's ephemeral range.
 """
 
 from __future__ import annotations
@@ -11,8 +10,8 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.on_nodes.impairment import FIRST_PROBE_PORT
 
-ALL: Final = 1 << 16
-LEAST: Final = 512
+PORT_COUNT: Final = 1 << 16
+MIN_RANGE_SIZE: Final = 512
 """The smallest usable range, given that a port stays in TIME_WAIT for a minute."""
 
 
@@ -27,21 +26,20 @@ class ProbePorts(NamedTuple):
         return self.first + self.size - 1
 
     @property
-    def words(self) -> str:
-        """The range in iptables notation."""
+    def iptables_range(self) -> str:
         return f"{self.first}:{self.last}"
 
 
-USUAL: Final = ProbePorts(FIRST_PROBE_PORT, ALL - FIRST_PROBE_PORT)
+DEFAULT_PROBE_PORTS: Final = ProbePorts(FIRST_PROBE_PORT, PORT_COUNT - FIRST_PROBE_PORT)
 """The ports above Linux's default ephemeral range."""
 
 
 def free_ports(ephemeral: Iterable[tuple[int, int]], used: Collection[int]) -> ProbePorts | None:
     """Return the largest, highest range that avoids the ephemeral ranges and `used` ports, or None."""
     ranges = [*ephemeral, *((port, port) for port in used)]
-    size = USUAL.size
-    while size >= LEAST:
-        for first in range(ALL - size, 0, -size):
+    size = DEFAULT_PROBE_PORTS.size
+    while size >= MIN_RANGE_SIZE:
+        for first in range(PORT_COUNT - size, 0, -size):
             ports = ProbePorts(first, size)
             if all(last < ports.first or ports.last < begin for begin, last in ranges):
                 return ports

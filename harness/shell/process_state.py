@@ -15,25 +15,23 @@ _POLL_S: Final = 0.02
 
 
 def state_command(pid: int) -> str:
-    """Prints the process's state letter (R, S, D, T, Z, ...), or nothing if it is gone."""
+    """Return a command that prints a process's state letter (R, S, T, ...), or nothing if it is gone."""
     return f"sed -n 's/^State:[[:space:]]*\\(.\\).*/\\1/p' /proc/{pid}/status 2>/dev/null"
 
 
 async def process_state(node: Node, pid: int) -> str:
-    """The state letter, or GONE. A zombie is gone: nothing of it runs. Raises FaultError, ControlError."""
+    """Return a process's state letter, or GONE if it has exited or is a zombie."""
     return state_letter(await run(node, f"{state_command(pid)}; true"))
 
 
-async def starved_s(node: Node, pid: int) -> float:
-    """How long the process has waited for a processor since its start. 0 if the kernel does not count it. Raises
-    FaultError, ControlError."""
-    words = (await run(node, f"cat /proc/{pid}/schedstat 2>/dev/null; true")).split()
-    return int(words[1]) / 1e9 if len(words) == 3 else 0.0
+async def cpu_wait_s(node: Node, pid: int) -> float:
+    """Return how long a process has waited for a CPU in total, or 0 if the kernel does not track that."""
+    fields = (await run(node, f"cat /proc/{pid}/schedstat 2>/dev/null; true")).split()
+    return int(fields[1]) / 1e9 if len(fields) == 3 else 0.0
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
-    """Sends a signal and waits until the state letter matches the shell pattern `until` (at most three seconds).
-    Returns the state. Raises FaultError, ControlError."""
+    """Send a signal, wait up to 3 s for the state to match the shell pattern `until`, and return the state."""
     send = f"kill -{name} {pid} 2>/dev/null"
     if node.server is not None:
         # The main process may be only an entrypoint script. The second pass catches a child forked during the first.

@@ -8,16 +8,15 @@ from typing import Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.shell.execution import Details, FaultError, by_name, on_each
-from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state, signal, starved_s
+from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, process_state, signal
 from raftstorm.harness.shell.server import node_pid, start_node
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
-ANSWER_DEADLINE_S: Final = 10.0
-"""How long a process may take to answer after its start, unless its system says more: it has a log to recover. Time
-spent waiting for a processor does not count."""
-ANSWER_TIMEOUT_S: Final = 1.0
-ASK_AGAIN_S: Final = 0.1
+STARTUP_TIMEOUT_S: Final = 10.0
+"""The default time for a server to recover its log and respond. Time spent waiting for a CPU does not count."""
+STATUS_TIMEOUT_S: Final = 1.0
+POLL_INTERVAL_S: Final = 0.1
 
 
 class ShellProcesses:
@@ -45,58 +44,60 @@ class ShellProcesses:
         return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
 
     async def _kill(self, node: Node) -> Details:
-        pid = await self._pid(node)
+        pid = await running_pid(self._system, node)
         state = await signal(node, pid, "KILL", "''|Z|X")
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} survived SIGKILL in state {state}")
         return {"pid": pid, "state": state}
 
     async def _start(self, node: Node) -> Details:
-        """Starts the server if it is down (a repeated restart may find it running)."""
+        """Start the server, unless an earlier attempt already did."""
         return {"pid": await node_pid(self._system, node) or await start_node(self._system, node)}
 
     async def _restart(self, node: Node) -> Details:
         pid = (await self._start(node))["pid"]
-        began = self._world.now()
-        await self._wait_answer(node, pid)
-        return {"pid": pid, "answered_after_s": round((self._world.now() - began) / 1e9, 3)}
+        start_ns = self._world.now()
+        await self._wait_for_response(node, pid)
+        return {"pid": pid, "answered_after_s": round((self._world.now() - start_ns) / 1e9, 3)}
 
-    async def _wait_answer(self, node: Node, pid: int) -> None:
-        deadline_s = max(traits(self._system).starts_within_s, ANSWER_DEADLINE_S)
+    async def _wait_for_response(self, node: Node, pid: int) -> None:
+        deadline_s = max(traits(self._system).starts_within_s, STARTUP_TIMEOUT_S)
         deadline_ns = self._world.now() + int(deadline_s * 1e9)
-        while await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
+        while await self._system.status(self._world, node, timeout_s=STATUS_TIMEOUT_S) is None:
             if await process_state(node, pid) == GONE:
-                raise FaultError(f"{node.name}: the server process {pid} ended by itself; its log says why")
+                raise FaultError(f"{node.name}: the server process {pid} exited unexpectedly; see its log")
             late_ns = self._world.now() - deadline_ns
-            if late_ns > 0 and late_ns > await starved_s(node, pid) * 1e9:
-                raise FaultError(f"{node.name}: process {pid} has not answered for {deadline_s:g} s")
-            await self._world.sleep(ASK_AGAIN_S)
+            if late_ns > 0 and late_ns > await cpu_wait_s(node, pid) * 1e9:
+                raise FaultError(f"{node.name}: process {pid} has not responded for {deadline_s:g} s")
+            await self._world.sleep(POLL_INTERVAL_S)
 
     async def _pause(self, node: Node) -> Details:
-        pid = await self._pid(node)
+        pid = await running_pid(self._system, node)
         state = await signal(node, pid, "STOP", STOPPED)
         if state != STOPPED:
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGSTOP")
         return {"pid": pid, "state": state}
 
     async def _resume(self, node: Node) -> Details:
-        pid = await self._pid(node)
+        pid = await running_pid(self._system, node)
         state = await signal(node, pid, "CONT", "[!T]")
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGCONT")
         return {"pid": pid, "state": state}
 
     async def _verify(self, node: Node) -> Details:
-        pid = await self._pid(node)
+        pid = await running_pid(self._system, node)
         state = await process_state(node, pid)
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state}")
-        if await self._system.status(self._world, node, timeout_s=ANSWER_TIMEOUT_S) is None:
-            raise FaultError(f"{node.name}: process {pid} does not answer")
+        if await self._system.status(self._world, node, timeout_s=STATUS_TIMEOUT_S) is None:
+            raise FaultError(f"{node.name}: process {pid} does not respond")
         return {"pid": pid, "state": state}
 
-    async def _pid(self, node: Node) -> int:
-        pid = await node_pid(self._system, node)
-        if pid is None:
-            raise FaultError(f"{node.name}: no server process is running")
-        return pid
+
+async def running_pid(system: System, node: Node) -> int:
+    """Return the pid of a node's server, or raise FaultError if it is down."""
+    pid = await node_pid(system, node)
+    if pid is None:
+        raise FaultError(f"{node.name}: no server process is running")
+    return pid

@@ -48,9 +48,8 @@ def _clock(layout: Layout) -> dict[str, str]:
 
 
 async def server_pid(node: Node) -> int | None:
-    """The pid of the server that `start_server` started, running or stopped; None if there is none. Raises
-    ControlError."""
-    output = await do(node, "find the server process", _find(node))
+    """Return the pid of the running or paused server that `start_server` started, or None."""
+    output = await run_checked(node, "find the server process", _pid_command(node))
     return int(output) if output.strip() else None
 
 
@@ -64,17 +63,16 @@ async def node_pid(system: System, node: Node) -> int | None:
     return await (server_pid(node) if node.server else system.pid(node))
 
 
-async def end_server(node: Node) -> None:
-    """Kills the server, if one is running, and returns once it is gone. Raises ControlError."""
+async def kill_server(node: Node) -> None:
+    """Kill the server if it is running, and wait until it is gone. Raises ControlError."""
     kill = 'kill -KILL "$pid" 2>/dev/null; sleep 0.05'
-    await do(node, "end the server", f'while pid=$({_find(node)}) && [ -n "$pid" ]; do {kill}; done')
+    await run_checked(node, "kill the server", f'while pid=$({_pid_command(node)}) && [ -n "$pid" ]; do {kill}; done')
 
 
 async def remove_data(node: Node) -> dict[str, Any]:
-    """Removes everything on the node's disk. Returns how many files there were, and which are left. Raises
-    ControlError."""
+    """Empty the node's data directory. Return the number of files that it had, and any that remain."""
     data = shlex.quote(node.layout.data)
-    output = await do(
+    output = await run_checked(
         node,
         "remove the data",
         f"find {data} -type f | wc -l && find {data} -mindepth 1 -delete && sync {data} && find {data} -mindepth 1",
@@ -83,7 +81,7 @@ async def remove_data(node: Node) -> dict[str, Any]:
     return {"files": int(files), "left": left}
 
 
-def _find(node: Node) -> str:
+def _pid_command(node: Node) -> str:
     return f"sh {shlex.join([f'{node.layout.tools}/node-pid', node.layout.state])}"
 
 
@@ -92,20 +90,20 @@ def log_path(node: Node) -> str:
     return f"{node.layout.logs}/{LOG}"
 
 
-async def printed(node: Node) -> str:
-    """The last lines of the log. Raises ControlError."""
+async def log_tail(node: Node) -> str:
+    """Return the last lines of the server's log. Raises ControlError."""
     if node.server is not None:
         return await node.server.log_tail()
-    return await do(node, "read the server's log", f"tail -n 5 {shlex.quote(log_path(node))}")
+    return await run_checked(node, "read the server's log", f"tail -n 5 {shlex.quote(log_path(node))}")
 
 
-async def do(node: Node, doing: str, command: str, data: bytes = b"") -> str:
-    """Run a command and return its stdout. On failure, raise ControlError("Could not {doing} ...")."""
+async def run_checked(node: Node, action: str, command: str, data: bytes = b"") -> str:
+    """Run a command and return its stdout. On failure, raise ControlError("Could not {action} ...")."""
     result = await node.control.run(command, input=data, timeout_s=START_TIMEOUT_S)
     if result.exit_code != 0:
-        raise ControlError(f"Could not {doing} on {node.name}: {last_words(result)}")
+        raise ControlError(f"Could not {action} on {node.name}: {error_summary(result)}")
     return result.stdout
 
 
-def last_words(result: CommandResult) -> str:
+def error_summary(result: CommandResult) -> str:
     return " / ".join(result.stderr.split("\n")).strip(" /") or f"exit code {result.exit_code}, no output."

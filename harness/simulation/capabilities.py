@@ -13,7 +13,7 @@ from typing import Any, Final
 from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.node.capabilities import Capabilities, Corruption, DiskFailure, Evidence, FileKind, Link
 from raftstorm.harness.on_nodes.impairment import Impairment, combine
-from raftstorm.harness.shell.corruption import patterns, too_many
+from raftstorm.harness.shell.corruption import file_patterns, majority_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Damage
 from raftstorm.harness.simulation.machine import DiskSpeed, Machine
@@ -249,8 +249,8 @@ class SimulatedDisks(_MachineFaults):
         problems: list[str] = []
         if APPLICATION not in self.cluster.implementation.features:
             return _evidence({}, ["an external node has no files of its own to corrupt"])
-        among = patterns(SimulatedSystem(self.cluster), file_kind)
-        if trouble := too_many({*self._damages, *names}, self.cluster.machines):
+        among = file_patterns(SimulatedSystem(self.cluster), file_kind)
+        if trouble := majority_error({*self._damages, *names}, self.cluster.machines):
             return _evidence({}, [trouble])
         for machine in self._machines(names):
             if machine.runs:

@@ -15,7 +15,7 @@ from raftstorm.harness.simulation.bundled.commands import is_command, parse_requ
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.inspection import resolve_node
 from raftstorm.harness.system import Definite, Indefinite
-from raftstorm.harness.systems.raft.client import RaftKeyValue
+from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.workload import Workload, owner
 
 SESSION: Final = "you"
@@ -31,7 +31,7 @@ class InteractiveClient:
         self._cluster = cluster
         self._workloads = workloads
         self._system = SimulatedSystem(cluster)
-        self._sessions: dict[str, RaftKeyValue] = {}
+        self._sessions: dict[str, RaftSession] = {}
         self._last: dict[str, Any] | None = None
         """The last command, as it was sent."""
         self._count = 0
@@ -83,7 +83,7 @@ class InteractiveClient:
 
     async def _send(self, node: str, request: Mapping[str, Any], on_response: Callable[[str], object]) -> None:
         try:
-            response = await self._session(node).ask(request)
+            response = await self._session(node).request(request)
         except (Definite, Indefinite) as error:
             indefinite = isinstance(error, Indefinite) and request["op"] != "read"
             outcome = f"{error}{'; it may have happened' if indefinite else ''}"
@@ -94,7 +94,7 @@ class InteractiveClient:
         self.answered = f"{node} -> you: {outcome}"
         on_response(self.answered)
 
-    def _session(self, node: str) -> RaftKeyValue:
+    def _session(self, node: str) -> RaftSession:
         if node not in self._sessions:
             where = next(each for each in self._cluster.nodes if each.name == node)
             self._sessions[node] = self._system.connect(

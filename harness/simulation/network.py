@@ -12,7 +12,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from raftstorm.harness.node.capabilities import Link
-from raftstorm.harness.on_nodes.impairment import FREE, Impairment
+from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.simulation.interface import (
     MessageCodec,
 )
@@ -48,7 +48,7 @@ class _Direction:
     """The time (ns) at which a rate-limited link finishes its backlog."""
     cuts: int = 0
     clogs: int = 0
-    hindrance: Impairment = FREE
+    hindrance: Impairment = NO_IMPAIRMENT
     held: list[tuple[int, bytes]] = field(default_factory=list)
     """Messages that wait while it is clogged."""
 
@@ -88,7 +88,7 @@ class Network:
         direction = self.direction(sender, to)
         if direction.clogs:
             direction.held.append((number, data))
-        elif direction.hindrance is FREE:
+        elif direction.hindrance is NO_IMPAIRMENT:
             self._schedule(direction, sender, to, number, data, self._normal_delay())
         else:
             copies = 1 + (self._codec.may_duplicate(message) and self._rng.random() < direction.hindrance.duplicate)
@@ -176,13 +176,13 @@ class Network:
         return [
             Link(*link)
             for link, direction in self._directions.items()
-            if direction.clogs or direction.hindrance is not FREE
+            if direction.clogs or direction.hindrance is not NO_IMPAIRMENT
         ]
 
     def is_fair(self, sender: str, to: str) -> bool:
         """Returns True if the link is neither cut, impaired nor intercepted."""
         intercepted = self.interceptor is not None and self.interceptor.interferes(sender, to)
-        return self.hears(sender, to) and self.direction(sender, to).hindrance is FREE and not intercepted
+        return self.hears(sender, to) and self.direction(sender, to).hindrance is NO_IMPAIRMENT and not intercepted
 
     def has_heard(self, sender: str, to: str, since: int) -> bool:
         """Whether a message has arrived since a moment (ns), even if it was sent long before."""

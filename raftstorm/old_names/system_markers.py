@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
-from raftstorm.harness.cluster.local.relay.connection import LINUX_GIVES_UP_S
+from raftstorm.harness.cluster.local.relay.connection import LINUX_SEND_TIMEOUT_S
 from raftstorm.harness.node.capabilities import FileKind
 from raftstorm.harness.system import Program, System, traits
 
@@ -75,4 +75,4 @@ def patience_s(system: System, usual_s: float) -> float:
 
 
 def gives_up_s(system: System) -> float:
-    return traits(system).gives_up_s or LINUX_GIVES_UP_S
+    return traits(system).gives_up_s or LINUX_SEND_TIMEOUT_S

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cluster.docker.image.build import _build_lock
-from raftstorm.harness.cluster.private_directory import own_folder
+from raftstorm.harness.cluster.private_directory import ensure_private_directory
 from raftstorm.harness.errors import CannotRun
 
 
@@ -21,7 +21,7 @@ def shared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_directory_is_private(shared: Path) -> None:
-    assert own_folder() == own_folder() == shared
+    assert ensure_private_directory() == ensure_private_directory() == shared
     assert stat.S_IMODE(shared.stat().st_mode) == 0o700
 
 
@@ -30,12 +30,12 @@ def test_a_link_and_a_folder_that_others_may_write_are_refused(shared: Path) -> 
     elsewhere.mkdir()
     shared.symlink_to(elsewhere)
     with pytest.raises(CannotRun, match=r"Other users can write to .*: remove it, or set TMPDIR"):
-        own_folder()
+        ensure_private_directory()
     shared.unlink()
     shared.mkdir()
     shared.chmod(0o777)
     with pytest.raises(CannotRun, match="Other users can write to"):
-        own_folder()
+        ensure_private_directory()
 
 
 def test_image_build_lock_is_inside(shared: Path) -> None:

@@ -16,7 +16,7 @@ import msgspec
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Answer, Bug, Definite, Indefinite, Refused, Status
-from raftstorm.harness.systems.raft.client import Numbered
+from raftstorm.harness.systems.raft.client import NumberedCommand
 from raftstorm.harness.systems.raft.operations import RaftOperations
 from raftstorm.harness.world import Connection, Disconnected, Unreachable, World
 from raftstorm.harness.world.virtual import Server, VirtualWorld
@@ -214,8 +214,8 @@ class MemorySession(RaftOperations):
         await self._connected()
         return self._next() if session is None else CommandId(session, 1)
 
-    def numbered(self, number: CommandId) -> Numbered:
-        return Numbered(self, number)  # type: ignore[arg-type]
+    def numbered(self, number: CommandId) -> NumberedCommand:
+        return NumberedCommand(self, number)  # type: ignore[arg-type]
 
     def close(self) -> None:
         """What was kept alive ends."""

@@ -44,25 +44,28 @@ class EngineAddress:
     tls: Tls | None = None
 
 
-def find() -> EngineAddress:
+def find_engine() -> EngineAddress:
     """Return the configured engine's address. Raises CannotRun if the selected context does not exist."""
     if host := os.environ.get("DOCKER_HOST"):
-        return EngineAddress(host, "DOCKER_HOST", _tls_of_environment())
-    for named_by, name in (("DOCKER_CONTEXT", os.environ.get("DOCKER_CONTEXT")), ("`docker context use`", _current())):
+        return EngineAddress(host, "DOCKER_HOST", _tls_from_environment())
+    for named_by, name in (
+        ("DOCKER_CONTEXT", os.environ.get("DOCKER_CONTEXT")),
+        ("`docker context use`", _current_context()),
+    ):
         if name:
-            return _default_engine() if name == _DEFAULT else _of_context(name, named_by)
+            return _default_engine() if name == _DEFAULT else _context_engine(name, named_by)
     return _default_engine()
 
 
-def is_here() -> bool:
+def is_local() -> bool:
     """Return True if the address suggests that the engine shares this machine's kernel."""
     try:
-        return sys.platform == "linux" and find().url.startswith("unix://")
+        return sys.platform == "linux" and find_engine().url.startswith("unix://")
     except CannotRun:
         return False  # using it will report the reason
 
 
-def knock(path: str) -> None:
+def check_socket(path: str) -> None:
     """Raise OSError if nothing listens on this Unix socket."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(path)
@@ -71,7 +74,7 @@ def knock(path: str) -> None:
 def _default_engine() -> EngineAddress:
     for url in (_DEFAULT_SOCKET, *_other_sockets()):
         with suppress(OSError):
-            knock(url.removeprefix("unix://"))
+            check_socket(url.removeprefix("unix://"))
             return EngineAddress(url)
     return EngineAddress(_DEFAULT_SOCKET)
 
@@ -87,7 +90,7 @@ def _configuration() -> Path:
     return Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
 
 
-def _current() -> str | None:
+def _current_context() -> str | None:
     """Return the current context. Like the docker command, ignore an unreadable configuration."""
     with suppress(OSError, msgspec.DecodeError):
         config = msgspec.json.decode((_configuration() / "config.json").read_bytes())
@@ -96,7 +99,7 @@ def _current() -> str | None:
     return None
 
 
-def _of_context(name: str, named_by: str) -> EngineAddress:
+def _context_engine(name: str, named_by: str) -> EngineAddress:
     contexts, folder = _configuration() / "contexts", sha256(name.encode()).hexdigest()
     try:
         endpoint: dict[str, Any] = msgspec.json.decode((contexts / "meta" / folder / "meta.json").read_bytes())
@@ -112,7 +115,7 @@ def _of_context(name: str, named_by: str) -> EngineAddress:
     return EngineAddress(url, f"the context {name!r} ({named_by})", tls)
 
 
-def _tls_of_environment() -> Tls | None:
+def _tls_from_environment() -> Tls | None:
     folder, verify = os.environ.get("DOCKER_CERT_PATH"), bool(os.environ.get("DOCKER_TLS_VERIFY"))
     return _tls(Path(folder) if folder else _configuration(), verify=verify) if folder or verify else None
 

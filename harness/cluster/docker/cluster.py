@@ -20,15 +20,28 @@ import docker.errors
 import paramiko
 from docker.types import Mount
 
-from raftstorm.harness.cluster.awaiting import all_of, in_thread
+from raftstorm.harness.cluster.awaiting import gather_all, in_thread
 from raftstorm.harness.cluster.cleanup import remove_run
 from raftstorm.harness.cluster.cluster import Cluster
-from raftstorm.harness.cluster.docker.engine import KEEP_LABEL, NODE_LABEL, OWNER_LABEL, RUN_LABEL, connect, told
+from raftstorm.harness.cluster.docker.engine import (
+    KEEP_LABEL,
+    NODE_LABEL,
+    OWNER_LABEL,
+    RUN_LABEL,
+    connect,
+    engine_errors,
+)
 from raftstorm.harness.cluster.docker.fuse import DEVICE
 from raftstorm.harness.cluster.docker.image import require
 from raftstorm.harness.cluster.docker.limits import ContainerLimits
 from raftstorm.harness.cluster.docker.podman import limit, name_and_version
-from raftstorm.harness.cluster.docker.published_ports import LOOPBACK, at, check_reached, port_of, published_at
+from raftstorm.harness.cluster.docker.published_ports import (
+    LOOPBACK,
+    check_reachable,
+    explain_bind_errors,
+    publish_address,
+    published_port,
+)
 from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.harness.control.ssh import Endpoint, SshControl
@@ -47,7 +60,7 @@ STORE: Final = "/var/lib/raftstorm-store"
 
 CAPABILITIES: Final = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "SYS_CHROOT")
 """What iptables, raw sockets and sshd need. SYS_TIME is absent, so a node cannot set the host's clock."""
-MOUNTING: Final = "SYS_ADMIN"
+MOUNT_CAPABILITY: Final = "SYS_ADMIN"
 """The capability that FUSE needs. Only nodes with a faulty disk get it."""
 
 _CONNECT_TIMEOUT_S: Final = 2.0
@@ -69,7 +82,7 @@ class NodeSpec:
 
 
 class DockerCluster(Cluster):
-    """Nodes in containers. `keep` protects them from the next run's cleanup; `frail_disks` enables disk faults."""
+    """Nodes in containers. `keep` protects them from the next run's cleanup; `faulty_disks` enables disk faults."""
 
     def __init__(
         self,
@@ -78,14 +91,14 @@ class DockerCluster(Cluster):
         *,
         image: str,
         keep: bool = False,
-        frail_disks: bool = False,
+        faulty_disks: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
     ) -> None:
         self._name = name
         self._node_names = tuple(node_names)
         self._image = image
-        self._faulty_disks = frail_disks
+        self._faulty_disks = faulty_disks
         self._clock_rates = clock_rates or {}
         self._ports = ports
         self._labels = {RUN_LABEL: name, OWNER_LABEL: owner()} | ({KEEP_LABEL: "true"} if keep else {})
@@ -112,7 +125,7 @@ class DockerCluster(Cluster):
         return name_and_version(self.client)
 
     def images(self) -> dict[str, dict[str, Any]]:
-        with told(f"inspect the image {self._image}"):
+        with engine_errors(f"inspect the image {self._image}"):
             return dict.fromkeys(self._node_names, image_record(self._image, self.client.images.get(self._image).attrs))
 
     async def up(self) -> None:
@@ -135,16 +148,16 @@ class DockerCluster(Cluster):
                 remove_run(client, self._name)
                 self._owns_name = False
 
-    def leave(self) -> None:
+    def detach(self) -> None:
         """Do nothing: containers keep running without the harness."""
 
-    def able(self, world: World, system: System) -> Capabilities:
-        common = capabilities(world, self._nodes, system, frail_disks=self._faulty_disks)
+    def capabilities(self, world: World, system: System) -> Capabilities:
+        common = capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks)
         assert common.processes is not None
         return replace(common, limits=ContainerLimits(world, self._nodes, system, common.processes, self._set_limits))
 
     async def _set_limits(self, node: Node, **limits: Any) -> None:
-        with told(f"limit node {node.name}"):
+        with engine_errors(f"limit node {node.name}"):
             await in_thread(partial(limit, self.client, self._resource_name(node.name), **limits))
 
     def shell_command(self, node: Node) -> str:
@@ -153,13 +166,13 @@ class DockerCluster(Cluster):
     async def _up(self) -> None:
         self._client = await in_thread(connect)
         await in_thread(require, self._image, self.client)
-        self._host = await in_thread(published_at, self.client)
+        self._host = await in_thread(publish_address, self.client)
         await in_thread(self._create_network)
         key = generate()
-        self._nodes = tuple(await all_of([in_thread(self._create_node, name, key) for name in self._node_names]))
-        await all_of([self._connect(node) for node in self._nodes])
+        self._nodes = tuple(await gather_all([in_thread(self._create_node, name, key) for name in self._node_names]))
+        await gather_all([self._connect(node) for node in self._nodes])
         if self._faulty_disks:
-            await all_of([wait_for_disk(node) for node in self._nodes])
+            await gather_all([wait_for_disk(node) for node in self._nodes])
 
     async def _connect(self, node: Node) -> None:
         """Wait until the node's sshd responds or its container exits."""
@@ -174,16 +187,16 @@ class DockerCluster(Cluster):
 
     def _check_running(self, node: Node) -> None:
         """Raise CannotRun if waiting longer for the node is pointless."""
-        with told(f"inspect the container of node {node.name}"):
+        with engine_errors(f"inspect the container of node {node.name}"):
             container = self.client.api.inspect_container(self._resource_name(node.name))
             if not container["State"]["Running"]:
                 raise _exited_error(self.client, container, node.name)
-        check_reached(self.client, container, node.name, self._host, SSH_PORT)
+        check_reachable(self.client, container, node.name, self._host, SSH_PORT)
 
     def _create_network(self) -> None:
         """Create the network first: it acts as the lock on the run's name."""
         try:
-            with told(f"create the network {self._network}"):
+            with engine_errors(f"create the network {self._network}"):
                 self.client.networks.create(self._network, driver="bridge", labels=self._labels, check_duplicate=True)
         except CannotRun as error:
             if isinstance(error.__cause__, docker.errors.APIError) and error.__cause__.status_code == 409:
@@ -200,7 +213,7 @@ class DockerCluster(Cluster):
 
     def _create_node(self, name: str, client_key: paramiko.PKey) -> Node:
         api, labels, host_key = self.client.api, self._labels | {NODE_LABEL: name}, generate()
-        with at(self._host), told(f"start the container of node {name}"):
+        with explain_bind_errors(self._host), engine_errors(f"start the container of node {name}"):
             spec = self._node_spec(name)
             created = api.create_container(
                 self._image,
@@ -222,12 +235,12 @@ class DockerCluster(Cluster):
         if not network["IPAddress"] or not container["NetworkSettings"]["Ports"]:
             raise _exited_error(self.client, container, name)
         self._add_routes(container, spec.aliases)
-        endpoint = Endpoint(name, self._host, port_of(container, SSH_PORT), (host_key,), (client_key,))
+        endpoint = Endpoint(name, self._host, published_port(container, SSH_PORT), (host_key,), (client_key,))
         self._controls[name] = SshControl(endpoint)
         return Node(
             name=name,
             host=self._host,
-            port=port_of(container, spec.layout.client_port),
+            port=published_port(container, spec.layout.client_port),
             peer_address=f"{network['IPAddress']}:{spec.layout.peer_port}",
             control=self._controls[name],
             layout=spec.layout,
@@ -258,7 +271,7 @@ class DockerCluster(Cluster):
         ports = {int(port.partition("/")[0]) for port, bindings in (settings["Ports"] or {}).items() if bindings}
         for host in (*aliases, *addresses, name, f"{name}.{self._network}"):  # reverse DNS returns the last form
             for port in ports - {SSH_PORT}:
-                self._routes[host.lower(), port] = (self._host, port_of(container, port))
+                self._routes[host.lower(), port] = (self._host, published_port(container, port))
 
     def _resource_name(self, part: str) -> str:
         """Return a name that is unique to the run and uses only characters that Docker allows."""
@@ -273,13 +286,13 @@ def image_record(name: str | None, image: Mapping[str, Any]) -> dict[str, Any]:
 def privileges(client: docker.DockerClient, *, mounting: bool) -> dict[str, Any]:
     """Return the security options of a node's container. `mounting` also permits FUSE mounts."""
     security = ["no-new-privileges:true"]
-    with told("report its configuration"):
+    with engine_errors("report its configuration"):
         options = client.info().get("SecurityOptions") or ()
     if mounting and any("name=apparmor" in option for option in options):
         security.append("apparmor=unconfined")  # Docker's own profile forbids every mount
     return {
         "cap_drop": ["ALL"],
-        "cap_add": [*CAPABILITIES, *([MOUNTING] if mounting else [])],
+        "cap_add": [*CAPABILITIES, *([MOUNT_CAPABILITY] if mounting else [])],
         "devices": [f"{DEVICE}:{DEVICE}:rwm"] if mounting else [],
         "security_opt": security,
     }

@@ -16,7 +16,7 @@ from docker.tls import TLSConfig
 from paramiko import SSHConfig, SSHException
 from requests.utils import get_environ_proxies
 
-from raftstorm.harness.cluster.docker.address import EngineAddress, find, knock
+from raftstorm.harness.cluster.docker.address import EngineAddress, check_socket, find_engine
 from raftstorm.harness.errors import CannotRun
 
 RUN_LABEL: Final = "raftstorm.run"
@@ -40,7 +40,7 @@ _ANY_VERSION: Final = "1.41"
 
 def connect() -> docker.DockerClient:
     """Connect to the configured engine. The caller must close the client. Raises CannotRun."""
-    engine = find()
+    engine = find_engine()
     try:
         _probe(engine.url)
         return _client(engine)
@@ -66,7 +66,7 @@ def _create_client(version: str, engine: EngineAddress, tls: TLSConfig | bool = 
         version=version,
         timeout=_TIMEOUT_S,
         max_pool_size=_POOL,
-        use_ssh_client=True,  # on one connection of docker-py's own, SSH servers take no more than ten requests
+        use_ssh_client=True,  # SSH servers allow only ten requests on docker-py's own single connection
     )
 
 
@@ -78,11 +78,13 @@ def _ignore_environment(client: docker.DockerClient, engine: EngineAddress) -> d
 
 
 def _probe(url: str) -> None:
-    """Tries the engine's socket or port. If nothing answers, docker-py would leave a socket open, or wait for
-    minutes."""
+    """Try the engine's socket or port first.
+
+    If it is unreachable, docker-py would leak a socket or wait for minutes.
+    """
     parts = urlsplit(url)
     if parts.scheme == "unix":
-        knock(url.removeprefix("unix://"))
+        check_socket(url.removeprefix("unix://"))
     elif parts.scheme == "tcp" and parts.hostname and parts.port:
         socket.create_connection((parts.hostname, parts.port), _PROBE_TIMEOUT_S).close()
 
@@ -112,18 +114,18 @@ def _tls_of(engine: EngineAddress) -> TLSConfig | bool:
 
 
 @contextmanager
-def told(action: str) -> Iterator[None]:
+def engine_errors(action: str) -> Iterator[None]:
     """Convert engine errors into CannotRun. `action` completes the message "Docker could not ..."."""
     try:
         yield
     except docker.errors.DockerException as error:
         raise CannotRun(f"Docker could not {action}: {reason(error)}.") from error
     except (requests.RequestException, SSHException) as error:
-        raise CannotRun(f"Docker stopped answering when asked to {action}: {error}.") from error
+        raise CannotRun(f"Docker stopped responding when asked to {action}: {error}.") from error
 
 
 def reason(error: docker.errors.DockerException) -> str:
-    """The engine's own message in one line, without docker-py's additions."""
+    """Return the engine's own message as one line."""
     explanation = error.explanation if isinstance(error, docker.errors.APIError) else None
     return " ".join(str(explanation or error).split()).rstrip(".")
 
@@ -134,14 +136,14 @@ def _unreachable(engine: EngineAddress, error: BaseException) -> str:
         return f"Docker at {engine.url} refuses this user: add the user to the group docker, or run as root."
     detail = (isinstance(cause, OSError) and cause.strerror) or str(error).rstrip(".")
     if engine.url.startswith("ssh://"):
-        detail = "the command ssh " + ("is missing" if isinstance(cause, FileNotFoundError) else "got no answer")
+        detail = "the command ssh " + ("is missing" if isinstance(cause, FileNotFoundError) else "got no response")
     named = f", which {engine.named_by} names: start it, or name another"
     usual = ": install Docker Engine, or Podman, and start it"
     return f"No Docker engine answers at {engine.url} ({detail}){named if engine.named_by else usual}."
 
 
 def _root_cause(error: BaseException) -> BaseException:
-    """The original exception; some libraries hide it among the arguments of another."""
+    """Return the innermost exception, which some libraries hide in the arguments of another."""
     inner = error.__cause__ or error.__context__
     if inner is None:
         inner = next((part for part in error.args if isinstance(part, BaseException)), None)

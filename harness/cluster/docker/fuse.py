@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster.docker.address import is_here
+from raftstorm.harness.cluster.docker.address import is_local
 
 DEVICE: Final = "/dev/fuse"
-NEED_IT: Final = ("power", "disks")
+CAPABILITIES: Final = ("power", "disks")
 """The fields of `Capabilities` that require FUSE."""
 MISSING: Final = f"there is no {DEVICE} on this machine (`modprobe fuse` creates it, if the kernel has FUSE)"
 
 
 def is_missing(device: str = DEVICE) -> bool:
-    return is_here() and not Path(device).is_char_device()
+    return is_local() and not Path(device).is_char_device()

@@ -9,7 +9,7 @@ import docker
 import docker.errors
 import requests
 
-from raftstorm.harness.cluster.docker.engine import told
+from raftstorm.harness.cluster.docker.engine import engine_errors
 
 _PODMAN_FIELDS: Final = {
     "cpu_period": ("cpu", "period"),
@@ -21,7 +21,7 @@ _PODMAN_FIELDS: Final = {
 
 def name_and_version(client: docker.DockerClient) -> str:
     """Return a description such as `Docker 28.3.0`. Raises CannotRun."""
-    with told("report its version"):
+    with engine_errors("report its version"):
         return f"{'Podman' if _is_podman(client) else 'Docker'} {client.version()['Version']}"
 
 

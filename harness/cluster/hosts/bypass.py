@@ -8,13 +8,13 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.cluster.awaiting import all_of
+from raftstorm.harness.cluster.awaiting import gather_all
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes import sockets
 from raftstorm.harness.shell.bypass import direct_connections
-from raftstorm.harness.shell.execution import run, script
-from raftstorm.harness.shell.probe import address
+from raftstorm.harness.shell.execution import python_command, run
+from raftstorm.harness.shell.probe import peer_host_and_port
 
 _SOURCE: Final = Path(sockets.__file__).read_text("utf-8")
 
@@ -28,8 +28,8 @@ class FirewallBypassDetector:
 
     async def find(self, fault: str, links: Collection[Link]) -> list[str]:
         involved = {name for link in links for name in link}
-        listings = await all_of([_list_sockets(node) for node in self._nodes if node.name in involved])
-        filtered = {address(node)[0] for node in self._nodes}
+        listings = await gather_all([_list_sockets(node) for node in self._nodes if node.name in involved])
+        filtered = {peer_host_and_port(node)[0] for node in self._nodes}
         found = []
         for connection in direct_connections([socket for listing in listings for socket in listing], links):
             if connection.server.port in self._exempt_ports:
@@ -41,5 +41,5 @@ class FirewallBypassDetector:
 
 async def _list_sockets(node: Node) -> list[sockets.Socket]:
     run_directory = node.layout.state.rpartition("/")[0]
-    output = await run(node, script(node, _SOURCE, run_directory, node.name))
+    output = await run(node, python_command(node, _SOURCE, run_directory, node.name))
     return msgspec.json.decode(output, type=list[sockets.Socket])

@@ -14,10 +14,10 @@ _MAX_NAME_LENGTH: Final = 28
 
 
 class RunChains(Chains):
-    """The chains of one run. `spared` ports are never filtered, because the harness may run on one of the hosts."""
+    """The chains of one run. `exempt_ports` are never filtered, since the harness may run on one of the hosts."""
 
-    def __init__(self, prefix: str, *, spared: Iterable[int], probes: ProbePorts) -> None:
-        super().__init__(spared=spared, probes=probes)
+    def __init__(self, prefix: str, *, exempt_ports: Iterable[int], probes: ProbePorts) -> None:
+        super().__init__(exempt_ports=exempt_ports, probes=probes)
         assert prefix.startswith(PREFIX), "only such chains are ours"
         self._prefix = prefix
 

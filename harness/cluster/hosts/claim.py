@@ -22,13 +22,13 @@ from raftstorm.harness.cluster.hosts import remote_helper
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.shell.firewall import PREFIX
-from raftstorm.harness.shell.server import last_words
+from raftstorm.harness.shell.server import error_summary
 
-MARK: Final = remote_helper.MARK
-"""The variable with the run's folder, in the environment of every server process of a run."""
+RUN_VARIABLE: Final = remote_helper.RUN_VARIABLE
+"""The environment variable that tags every process of a run with its directory."""
 _SOURCE: Final = Path(remote_helper.__file__).read_bytes()
 _TIMEOUT_S: Final = 60.0
-_MARK_DIGITS: Final = 6
+_SUFFIX_LENGTH: Final = 6
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.encode(self).decode()
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         return f"the run {self.run} of {self.by}, since {self.since}"
 
     @property
@@ -59,11 +59,11 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
 
 def new_claim(run: str, base: str, *, packets: bool = False, keep: bool) -> Claim:
     """Create a claim owned by this process."""
-    mine = owner.owner()
-    suffix = sha256(f"{run}\0{mine}".encode()).hexdigest()[:_MARK_DIGITS]
+    owner_id = owner.owner()
+    suffix = sha256(f"{run}\0{owner_id}".encode()).hexdigest()[:_SUFFIX_LENGTH]
     return Claim(
         run=run,
-        owner=mine,
+        owner=owner_id,
         by=f"{_user()}@{platform.node()}",
         since=f"{datetime.now(UTC):%Y-%m-%d %H:%M:%SZ}",
         folder=f"{base}/{re.sub(r'[^a-zA-Z0-9_.-]', '-', run)}-{suffix}",
@@ -77,7 +77,7 @@ def _user() -> str:
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # an id without a name
-        return "somebody"
+        return "unknown"
 
 
 def read_claim(text: str) -> Claim | None:
@@ -88,38 +88,37 @@ def read_claim(text: str) -> Claim | None:
         return None
 
 
-async def take(control: SshControl, base: str, claim: Claim) -> str | None:
+async def acquire(control: SshControl, base: str, claim: Claim) -> str | None:
     """Try to claim the host. Return None on success, otherwise the existing claim. Raises ControlError."""
-    existing = await on(control, "claim", base, claim.text())
+    existing = await run_helper(control, "claim", base, claim.text())
     return None if existing is None else str(existing)
 
 
-async def held(control: SshControl, base: str) -> str | None:
-    """The text of the existing claim, or None. Raises ControlError."""
-    existing = await on(control, "held", base)
+async def current_claim(control: SshControl, base: str) -> str | None:
+    """Return the text of the host's claim, or None. Raises ControlError."""
+    existing = await run_helper(control, "held", base)
     return None if existing is None else str(existing)
 
 
 async def release(control: SshControl, base: str, text: str) -> dict[str, list[str]]:
-    """Removes everything that was created under this claim, and returns its names: processes, chains, folders. Raises
-    ControlError."""
-    return msgspec.convert(await on(control, "release", base, text), dict[str, list[str]])
+    """Remove a claim's processes, chains and directories, and return their names. Raises ControlError."""
+    return msgspec.convert(await run_helper(control, "release", base, text), dict[str, list[str]])
 
 
-async def on(control: SshControl, *arguments: str) -> Any:
+async def run_helper(control: SshControl, *arguments: str) -> Any:
     """Run a command of the remote helper script and return its JSON result. Raises ControlError."""
     command = shlex.join(["python3", "-S", "-E", "-", *arguments])
     result = await control.run(command, input=_SOURCE, timeout_s=_TIMEOUT_S)
     if result.exit_code != 0:
-        raise ControlError(f"Could not {_ACTIONS[arguments[0]]} on {control.name}: {last_words(result)}")
+        raise ControlError(f"Could not {_ACTIONS[arguments[0]]} on {control.name}: {error_summary(result)}")
     return msgspec.json.decode(result.stdout)
 
 
 _ACTIONS: Final = {
     "claim": "claim the host",
-    "held": "see which run uses the host",
+    "held": "read the host's claim",
     "make": "create the run directory",
     "ports": "check the ports",
-    "clock": "try libfaketime",
-    "release": "remove what the run has created",
+    "clock": "test libfaketime",
+    "release": "remove the run's resources",
 }

@@ -14,16 +14,22 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
 
-from raftstorm.harness.cluster.awaiting import all_of, to_the_end
+from raftstorm.harness.cluster.awaiting import gather_all, uninterruptible
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.image.context import host_archive
 from raftstorm.harness.cluster.hosts import claim as claims
 from raftstorm.harness.cluster.hosts.bypass import FirewallBypassDetector
 from raftstorm.harness.cluster.hosts.chains import RunChains
-from raftstorm.harness.cluster.hosts.claim import MARK, Claim, new_claim, on, read_claim
+from raftstorm.harness.cluster.hosts.claim import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
 from raftstorm.harness.cluster.hosts.connections import HostConnections
 from raftstorm.harness.cluster.hosts.inventory import Host, Inventory
-from raftstorm.harness.cluster.hosts.preflight import QUEUES_TEST, USUALLY_GIVEN_OUT, base_of, check, look
+from raftstorm.harness.cluster.hosts.preflight import (
+    DEFAULT_EPHEMERAL_PORTS,
+    QUEUES_TEST,
+    base_directory,
+    check,
+    query_host,
+)
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun, ControlError
 from raftstorm.harness.node import Address, Node
@@ -35,16 +41,16 @@ from raftstorm.harness.shell.execution import FaultError
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.packets import ShellPackets
 from raftstorm.harness.shell.probe import REACHED, probe
-from raftstorm.harness.shell.probe_ports import LEAST, USUAL, ProbePorts, free_ports
+from raftstorm.harness.shell.probe_ports import DEFAULT_PROBE_PORTS, MIN_RANGE_SIZE, ProbePorts, free_ports
 from raftstorm.harness.shell.queueing import Queueing
-from raftstorm.harness.shell.server import do
+from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.system import System, traits
 from raftstorm.harness.world import World
 
-REACH_S: Final = 3.0
+CONNECTIVITY_TIMEOUT_S: Final = 3.0
 """The timeout of a connectivity check."""
 _ARCHIVE: Final = "sent.tar"
-_NUMBERS: Final = range(8192, 65536)
+_QUEUE_NUMBERS: Final = range(8192, 65536)
 """The NFQUEUE numbers that a run may use. Other software usually picks low ones."""
 
 
@@ -56,11 +62,11 @@ class _HostState:
     control: SshControl
     base: str = ""
     claim: Claim | None = None
-    ephemeral_ports: tuple[int, int] = USUALLY_GIVEN_OUT
+    ephemeral_ports: tuple[int, int] = DEFAULT_EPHEMERAL_PORTS
     """The host's ephemeral port range."""
 
     @property
-    def words(self) -> str:
+    def label(self) -> str:
         return f"Host {self.host.name} ({self.host.address})"
 
 
@@ -73,8 +79,8 @@ class HostsCluster(Cluster):
         inventory: Inventory,
         *,
         needs: Collection[str] = (),
-        demands: Mapping[str, str] | None = None,
-        say: Callable[[str], object] = lambda message: None,
+        prerequisites: Mapping[str, str] | None = None,
+        notify: Callable[[str], object] = lambda message: None,
         keep: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
@@ -84,14 +90,14 @@ class HostsCluster(Cluster):
         self._inventory = inventory
         self._needs = frozenset(needs)
         self._packet_filter = bool(self._needs & {"network", "packets"})
-        self._prerequisites = demands or {}
-        self._notify = say
+        self._prerequisites = prerequisites or {}
+        self._notify = notify
         self._keep = keep
         self._clock_rates = clock_rates or {}
         self._connections: HostConnections | None = None
-        self._sites: list[_HostState] = []
+        self._states: list[_HostState] = []
         self._nodes: tuple[Node, ...] = ()
-        self._probes = USUAL
+        self._probes = DEFAULT_PROBE_PORTS
 
     @property
     def nodes(self) -> Sequence[Node]:
@@ -101,35 +107,35 @@ class HostsCluster(Cluster):
     def engine(self) -> str:
         return f"SSH, {len(self._inventory.hosts)} hosts of {self._inventory.path}"
 
-    def able(self, world: World, system: System) -> Capabilities:
-        offered = capabilities(world, self._nodes, system)
+    def capabilities(self, world: World, system: System) -> Capabilities:
+        common = capabilities(world, self._nodes, system)
         return Capabilities(
             network=self._network(world, system) if "network" in self._needs else None,
-            packets=ShellPackets(world, self._nodes, self._queueing()) if "packets" in self._needs else None,
-            processes=offered.processes,
-            clocks=offered.clocks,
-            membership=offered.membership,
-            replacements=offered.replacements,
-            shell=offered.shell,
+            packets=ShellPackets(world, self._nodes, self._create_queueing()) if "packets" in self._needs else None,
+            processes=common.processes,
+            clocks=common.clocks,
+            membership=common.membership,
+            replacements=common.replacements,
+            shell=common.shell,
         )
 
     def _network(self, world: World, system: System) -> ShellNetwork:
-        barrier = PacketFilter(answers_pass=traits(system).sends_as_dialled, chains=self._chains())
-        return ShellNetwork(world, self._nodes, barrier, FirewallBypassDetector(self._nodes, self._spared()))
+        barrier = PacketFilter(allow_replies=traits(system).sends_as_dialled, chains=self._chains())
+        return ShellNetwork(world, self._nodes, barrier, FirewallBypassDetector(self._nodes, self._exempt_ports()))
 
-    def _queueing(self) -> Queueing:
-        letters = _claim_of(self._sites[0]).chains.encode()
-        number = _NUMBERS[int(sha256(letters).hexdigest(), 16) % len(_NUMBERS)]
+    def _create_queueing(self) -> Queueing:
+        prefix = _claim_of(self._states[0]).chains.encode()
+        number = _QUEUE_NUMBERS[int(sha256(prefix).hexdigest(), 16) % len(_QUEUE_NUMBERS)]
         return Queueing({node.name: node for node in self._nodes}, chains=self._chains(), number=number)
 
     def _chains(self) -> RunChains:
-        return RunChains(_claim_of(self._sites[0]).chains, spared=self._spared(), probes=self._probes)
+        return RunChains(_claim_of(self._states[0]).chains, exempt_ports=self._exempt_ports(), probes=self._probes)
 
-    def _spared(self) -> list[int]:
+    def _exempt_ports(self) -> list[int]:
         """Return the ports that firewall rules exempt: SSH, and client ports that nodes do not use themselves."""
         clients = {port for node in self._nodes for port in self._ports.client_listeners(node.layout)}
         peers = {port for node in self._nodes for port in self._ports.peer_listeners(node.layout)}
-        return sorted({site.host.port for site in self._sites} | (clients - peers))
+        return sorted({state.host.port for state in self._states} | (clients - peers))
 
     def _routes(self, nodes: Sequence[Node]) -> dict[Address, Address]:
         return {
@@ -139,8 +145,7 @@ class HostsCluster(Cluster):
             for port in self._ports.client_listeners(node.layout)
         }
 
-    def leave(self) -> None:
-        """Servers keep running by themselves."""
+    def detach(self) -> None:
         self._notify(f"the hosts stay claimed until `raftstorm clean --inventory {self._inventory.path}`")
 
     def shell_command(self, node: Node) -> str:
@@ -157,8 +162,8 @@ class HostsCluster(Cluster):
 
     async def down(self) -> None:
         """Clean up every host, and report those that are unreachable."""
-        sites, self._sites, self._nodes = self._sites, [], ()
-        results = await asyncio.gather(*(_remove(site) for site in sites))
+        states, self._states, self._nodes = self._states, [], ()
+        results = await asyncio.gather(*(_remove(state) for state in states))
         errors = [error for error in results if error is not None]
         if errors:
             self._notify(
@@ -171,95 +176,99 @@ class HostsCluster(Cluster):
 
     async def _up(self) -> None:
         self._connections = HostConnections(self._inventory.hosts)
-        self._sites = [_HostState(host, self._connections.controls[host.name]) for host in self._inventory.hosts]
-        await all_of([self._preflight(site) for site in self._sites])
+        self._states = [_HostState(host, self._connections.controls[host.name]) for host in self._inventory.hosts]
+        await gather_all([self._preflight(state) for state in self._states])
         if "packets" in self._needs:
-            self._probes = _probe_ports(self._sites, self._ports)
+            self._probes = _probe_ports(self._states, self._ports)
         # Always in the same order, so that if two runs want the same hosts, one of them gets all.
-        for site in sorted(self._sites, key=lambda site: (site.host.address, site.host.port)):
-            await to_the_end(self._claim(site))
+        for state in sorted(self._states, key=lambda state: (state.host.address, state.host.port)):
+            await uninterruptible(self._claim(state))
         rates = self._clock_rates
-        nodes = [await _node(site, rates.get(site.host.name, 1.0), self._ports) for site in self._sites]
-        await to_the_end(all_of([_install(site, node) for site, node in zip(self._sites, nodes, strict=True)]))
-        await all_of([_check_reached(site, node) for site, node in zip(self._sites, nodes, strict=True)])
-        await all_of([_check_reaches(node, nodes) for node in nodes])
+        nodes = [await _node(state, rates.get(state.host.name, 1.0), self._ports) for state in self._states]
+        await uninterruptible(
+            gather_all([_install(state, node) for state, node in zip(self._states, nodes, strict=True)])
+        )
+        await gather_all([_check_client_port(state, node) for state, node in zip(self._states, nodes, strict=True)])
+        await gather_all([_check_peer_ports(node, nodes) for node in nodes])
         routes = self._routes(nodes)
         self._nodes = tuple(replace(node, routes=routes) for node in nodes)
         if "packets" in self._needs:
-            await to_the_end(all_of([self._check_queues(site) for site in self._sites]))
+            await uninterruptible(gather_all([self._check_queues(state) for state in self._states]))
 
-    async def _check_queues(self, site: _HostState) -> None:
+    async def _check_queues(self, state: _HostState) -> None:
         try:
-            await self._queueing().attempt(site.host.name)
+            await self._create_queueing().self_test(state.host.name)
         except FaultError as error:
             raise CannotRun(
-                f"{site.words} cannot queue packets, which packet faults need ({error}): have its kernel load "
+                f"{state.label} cannot queue packets, which packet faults need ({error}): have its kernel load "
                 "xt_NFQUEUE and nfnetlink_queue, or name other kinds of fault with --nemesis."
             ) from error
 
-    async def _preflight(self, site: _HostState) -> None:
-        demands = {**self._prerequisites, **(QUEUES_TEST if "packets" in self._needs else {})}
-        facts = await look(site.control, site.host, demands, packet_filter=self._packet_filter)
-        check(facts, site.host)
-        site.base, site.ephemeral_ports = base_of(facts, site.host), facts.ports
+    async def _preflight(self, state: _HostState) -> None:
+        prerequisites = {**self._prerequisites, **(QUEUES_TEST if "packets" in self._needs else {})}
+        facts = await query_host(state.control, state.host, prerequisites, packet_filter=self._packet_filter)
+        check(facts, state.host)
+        state.base, state.ephemeral_ports = base_directory(facts, state.host), facts.ports
 
-    async def _claim(self, site: _HostState) -> None:
+    async def _claim(self, state: _HostState) -> None:
         """Claim a host, first cleaning up after a dead run. Raises CannotRun if another run is using it."""
-        mine = new_claim(self._name, site.base, packets="packets" in self._needs, keep=self._keep)
-        site.claim = mine  # recorded first, in case the connection breaks after the claim succeeds
-        existing = await claims.take(site.control, site.base, mine)
+        claim = new_claim(self._name, state.base, packets="packets" in self._needs, keep=self._keep)
+        state.claim = claim  # recorded first, in case the connection breaks after the claim succeeds
+        existing = await claims.acquire(state.control, state.base, claim)
         if existing is not None and _crashed(existing):
-            await claims.release(site.control, site.base, existing)
-            self._notify(f"removed what a killed run had left on {site.host.name}: {_run_of(existing)}")
-            existing = await claims.take(site.control, site.base, mine)
+            await claims.release(state.control, state.base, existing)
+            self._notify(f"removed what a killed run had left on {state.host.name}: {_describe_claim(existing)}")
+            existing = await claims.acquire(state.control, state.base, claim)
         if existing is not None:
-            site.claim = None
+            state.claim = None
             raise CannotRun(
-                f"{site.words} is in use by {_run_of(existing)}: wait for it, or remove it with `raftstorm clean "
-                f"--inventory {self._inventory.path}` (with --force if it still counts as alive)."
+                f"{state.label} is in use by {_describe_claim(existing)}: wait, or remove it with `raftstorm clean "
+                f"--inventory {self._inventory.path}` (add --force if its owner seems alive)."
             )
-        site.control.marks = {MARK: mine.folder}
+        state.control.tags = {RUN_VARIABLE: claim.folder}
 
 
-def _probe_ports(sites: Sequence[_HostState], declared: DeclaredPorts) -> ProbePorts:
+def _probe_ports(states: Sequence[_HostState], declared: DeclaredPorts) -> ProbePorts:
     """Choose a range of probe ports that is free on all hosts. Raises CannotRun."""
-    used = {port for site in sites for port in (site.host.port, site.host.client_port, site.host.peer_port)}
-    ports = free_ports([site.ephemeral_ports for site in sites], used.union(declared.client, declared.peer))
+    used = {port for state in states for port in (state.host.port, state.host.client_port, state.host.peer_port)}
+    ports = free_ports([state.ephemeral_ports for state in states], used.union(declared.client, declared.peer))
     if ports is None:
-        ranges = ", ".join(f"{site.host.name} {site.ephemeral_ports[0]} to {site.ephemeral_ports[1]}" for site in sites)
+        ranges = ", ".join(
+            f"{state.host.name} {state.ephemeral_ports[0]} to {state.ephemeral_ports[1]}" for state in states
+        )
         raise CannotRun(
-            f"Packet faults need {LEAST} ports outside every host's ephemeral range ({ranges}): "
+            f"Packet faults need {MIN_RANGE_SIZE} ports outside every host's ephemeral range ({ranges}): "
             "narrow net.ipv4.ip_local_port_range there, or choose other faults with --nemesis."
         )
     return ports
 
 
-def _layout(site: _HostState, clock_rate: float) -> Layout:
-    folder = _folder(site)
-    ports = {"client_port": site.host.client_port, "peer_port": site.host.peer_port}
+def _layout(state: _HostState, clock_rate: float) -> Layout:
+    folder = _folder(state)
+    ports = {"client_port": state.host.client_port, "peer_port": state.host.peer_port}
     return under(folder, clock_rate=clock_rate, **ports)
 
 
-async def _remove(site: _HostState) -> str | None:
+async def _remove(state: _HostState) -> str | None:
     """Release a host. Return an error message if that fails."""
-    if site.claim is None:
+    if state.claim is None:
         return None
-    site.control.marks = {}  # the cleanup itself must not be removed
+    state.control.tags = {}  # the cleanup itself must not be removed
     try:
-        await to_the_end(claims.release(site.control, site.base, site.claim.text()))
+        await uninterruptible(claims.release(state.control, state.base, state.claim.text()))
     except ControlError as error:
         return str(error)
     return None
 
 
-async def _node(site: _HostState, clock_rate: float, ports: DeclaredPorts) -> Node:
-    host, layout = site.host, ports.assign(_layout(site, clock_rate))
+async def _node(state: _HostState, clock_rate: float, ports: DeclaredPorts) -> Node:
+    host, layout = state.host, ports.assign(_layout(state, clock_rate))
     return Node(
         name=host.name,
         host=host.client_host,
-        port=host.client_reached_port,
+        port=host.client_host_port,
         peer_address=f"{await _ipv4(host)}:{layout.peer_port}",
-        control=site.control,
+        control=state.control,
         layout=layout,
     )
 
@@ -277,43 +286,49 @@ async def _ipv4(host: Host) -> str:
     return str(found[0][4][0])
 
 
-async def _install(site: _HostState, node: Node) -> None:
-    host, folder, layout = site.host, shlex.quote(_folder(site)), node.layout
-    taken = await on(site.control, "ports", *map(str, (layout.client_port, layout.peer_port, *layout.ports.values())))
+async def _install(state: _HostState, node: Node) -> None:
+    host, folder, layout = state.host, shlex.quote(_folder(state)), node.layout
+    taken = await run_helper(
+        state.control, "ports", *map(str, (layout.client_port, layout.peer_port, *layout.ports.values()))
+    )
     if taken:
         raise CannotRun(
-            f"{site.words} already has a program that listens on port {taken[0]}: stop it, or set another "
+            f"{state.label} already has a program that listens on port {taken[0]}: stop it, or set another "
             "'client-port' or 'peer-port' in the inventory."
         )
-    await on(site.control, "make", _folder(site), host.user)
-    await site.control.upload(f"{_folder(site)}/{_ARCHIVE}", host_archive())
+    await run_helper(state.control, "make", _folder(state), host.user)
+    await state.control.upload(f"{_folder(state)}/{_ARCHIVE}", host_archive())
     folders = shlex.join(layout.folders)
     unpack = f"mkdir -p {folders} && tar -x -f {_ARCHIVE} && rm {_ARCHIVE} && python3 -m compileall -q code"
-    await do(node, "unpack the node", f"cd {folder} && {unpack}")
-    error = await on(site.control, "clock", layout.faketime, layout.state)
+    await run_checked(node, "unpack the node", f"cd {folder} && {unpack}")
+    error = await run_helper(state.control, "clock", layout.faketime, layout.state)
     if error is not None:
-        raise CannotRun(f"{site.words} cannot run servers under libfaketime: {error}.")
+        raise CannotRun(f"{state.label} cannot run servers under libfaketime: {error}.")
 
 
-def _claim_of(site: _HostState) -> Claim:
-    assert site.claim is not None, "a host is claimed before it is used"
-    return site.claim
+def _claim_of(state: _HostState) -> Claim:
+    assert state.claim is not None, "a host is claimed before it is used"
+    return state.claim
 
 
-def _folder(site: _HostState) -> str:
-    return _claim_of(site).folder
+def _folder(state: _HostState) -> str:
+    return _claim_of(state).folder
 
 
-async def _check_reached(site: _HostState, node: Node) -> None:
+async def _check_client_port(state: _HostState, node: Node) -> None:
     """Check that the client port is reachable. Nothing listens yet, so a refusal counts as success."""
     try:
-        _, writer = await asyncio.wait_for(asyncio.open_connection(node.host, node.port), REACH_S)
+        _, writer = await asyncio.wait_for(asyncio.open_connection(node.host, node.port), CONNECTIVITY_TIMEOUT_S)
     except ConnectionRefusedError:
         return
     except (TimeoutError, OSError) as error:
-        why = f"no answer within {REACH_S:g} s" if isinstance(error, TimeoutError) else str(error.strerror or error)
+        reason = (
+            f"no response within {CONNECTIVITY_TIMEOUT_S:g} s"
+            if isinstance(error, TimeoutError)
+            else str(error.strerror or error)
+        )
         raise CannotRun(
-            f"{site.words} does not answer clients at {node.host} port {node.port} ({why}): open that port, or give "
+            f"{state.label} is unreachable for clients at {node.host} port {node.port} ({reason}): open it, or give "
             "the address at which it can be reached from here as 'client-address' in the inventory."
         ) from error
     writer.close()
@@ -321,10 +336,10 @@ async def _check_reached(site: _HostState, node: Node) -> None:
         await writer.wait_closed()
 
 
-async def _check_reaches(node: Node, nodes: Sequence[Node]) -> None:
+async def _check_peer_ports(node: Node, nodes: Sequence[Node]) -> None:
     others = {other.name: other for other in nodes if other is not node}
     try:
-        outcomes = await probe(node, others, timeout_s=REACH_S)
+        outcomes = await probe(node, others, timeout_s=CONNECTIVITY_TIMEOUT_S)
     except FaultError as error:
         raise ControlError(f"Could not find out which hosts {node.name} reaches: {error}.") from error
     for name, outcome in outcomes.items():
@@ -340,6 +355,6 @@ def _crashed(text: str) -> bool:
     return claim is not None and claim.abandoned and not claim.keep
 
 
-def _run_of(text: str) -> str:
+def _describe_claim(text: str) -> str:
     claim = read_claim(text)
-    return "a claim that cannot be read" if claim is None else claim.words
+    return "a claim that cannot be read" if claim is None else claim.description

@@ -44,8 +44,7 @@ class HostConnections:
         )
 
     def _client_keys(self, host: Host) -> tuple[paramiko.PKey, ...]:
-        """The agent's keys, or only the one that the inventory names: each other key would be a failed attempt, and
-        hosts may count these."""
+        """Return the key that the inventory names, or else all of the agent's. Hosts may count failed attempts."""
         named = host.client_key
         if named is not None and named.can_sign():
             return (named,)
@@ -62,14 +61,14 @@ class HostConnections:
         )
 
     def _agent_keys(self) -> tuple[paramiko.PKey, ...]:
-        """Each call opens its own connection to the agent, since several hosts are connected at the same time."""
+        """Open a separate agent connection for each host, since they log in concurrently."""
         try:
             _check_agent()
             agent = paramiko.Agent()
         except (paramiko.SSHException, OSError) as error:
-            why = error.strerror if isinstance(error, OSError) else error
+            reason = error.strerror if isinstance(error, OSError) else error
             raise CannotRun(
-                f"The SSH agent does not answer ({why}): start it, or name a 'key' in the inventory."
+                f"The SSH agent does not respond ({reason}): start it, or name a 'key' in the inventory."
             ) from error
         self._agents.append(agent)
         return agent.get_keys()
@@ -84,8 +83,7 @@ class HostConnections:
 
 
 def _check_agent() -> None:
-    """Raises OSError if an agent is named but does not answer. paramiko would say that there is none, and leave a
-    socket open."""
+    """Raise OSError if the configured agent is unreachable. paramiko would hide that and leak a socket."""
     if path := os.environ.get("SSH_AUTH_SOCK"):
         with socket.socket(socket.AF_UNIX) as connection:
             connection.connect(path)

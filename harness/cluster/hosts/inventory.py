@@ -15,7 +15,7 @@ import msgspec
 import paramiko
 
 from raftstorm.checkers.validation_messages import describe_validation_error
-from raftstorm.harness.cluster.hosts.keys import below, known_host_keys, pinned_host_key, private_key
+from raftstorm.harness.cluster.hosts.keys import known_host_keys, pinned_host_key, private_key, resolve_path
 from raftstorm.harness.control.known_hosts import SSH_PORT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT
@@ -48,7 +48,7 @@ class Host:
     client_port: int
     """The port on which the server listens for clients."""
     client_host: str
-    client_reached_port: int
+    client_host_port: int
     """The port at which the harness reaches `client_port`."""
     folder: str | None
 
@@ -95,8 +95,8 @@ class _Entry(_Defaults, kw_only=True, frozen=True, rename="kebab"):
     client_address: str | None = None
 
 
-_SHARED: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Defaults))
-_OF_HOST: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Entry))
+_SHARED_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Defaults))
+_HOST_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Entry))
 
 
 def read_inventory(path: str) -> Inventory:
@@ -104,7 +104,7 @@ def read_inventory(path: str) -> Inventory:
     file = read_toml("The inventory", path)
     shared = {name: value for name, value in file.content.items() if name != "host"}
     try:
-        check_names(shared, [*_SHARED, "host"], str(file))
+        check_names(shared, [*_SHARED_KEYS, "host"], str(file))
     except BadInput as error:
         raise BadInput(with_final_period(str(error))) from error
     tables = file.tables("host")
@@ -118,7 +118,7 @@ def read_inventory(path: str) -> Inventory:
 
 def _host(file: TomlFile, location: str, shared: Mapping[str, Any], table: Mapping[str, Any]) -> Host:
     try:
-        check_names(table, _OF_HOST, "a host")
+        check_names(table, _HOST_KEYS, "a host")
         if "host-key" in table and "known-hosts" in table:
             raise BadInput("it takes either 'host-key' or 'known-hosts'")
         entry = msgspec.convert({**shared, **table}, _Entry)
@@ -154,7 +154,7 @@ def _check_entry(entry: _Entry) -> None:
 def _resolved(entry: _Entry, folder: Path) -> Host:
     client_host, client_port = _client_address(entry)
     address = entry.address.strip("[]")
-    key_path = None if entry.key is None else below(folder, entry.key)
+    key_path = None if entry.key is None else resolve_path(folder, entry.key)
     return Host(
         name=entry.name,
         address=address,
@@ -168,7 +168,7 @@ def _resolved(entry: _Entry, folder: Path) -> Host:
         peer_port=entry.peer_port,
         client_port=entry.client_port,
         client_host=client_host,
-        client_reached_port=client_port,
+        client_host_port=client_port,
         folder=entry.folder,
     )
 
@@ -194,16 +194,16 @@ def _client_address(entry: _Entry) -> tuple[str, int]:
 
 
 def _check_distinct(file: TomlFile, locations: Sequence[str], hosts: Sequence[Host]) -> None:
-    """No two hosts may have the same name, nor the same address, since packet filters distinguish nodes by that."""
+    """Reject duplicate names and addresses, since firewall rules identify nodes by address."""
     kinds: list[tuple[str, Callable[[Host], Any]]] = [
         ("name", lambda host: host.name),
         ("address for other nodes", lambda host: host.peer_address),
-        ("client address", lambda host: f"{host.client_host}:{host.client_reached_port}"),
+        ("client address", lambda host: f"{host.client_host}:{host.client_host_port}"),
     ]
-    for what, of in kinds:
+    for what, value_of in kinds:
         seen: dict[Any, str] = {}
         for location, host in zip(locations, hosts, strict=True):
-            if of(host) in seen:
+            if value_of(host) in seen:
                 hint = "" if what == "name" else ": give each host one of its own"
-                raise file.error(location, f"it has the same {what} as {seen[of(host)]}, {of(host)}{hint}")
-            seen[of(host)] = location
+                raise file.error(location, f"it has the same {what} as {seen[value_of(host)]}, {value_of(host)}{hint}")
+            seen[value_of(host)] = location

@@ -12,12 +12,12 @@ from raftstorm.harness.control.known_hosts import known_keys, parse_key
 from raftstorm.harness.errors import BadInput
 
 KNOWN_HOSTS: Final = "~/.ssh/known_hosts"
-FURTHER: Final = ("~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")
+OTHER_KNOWN_HOSTS: Final = ("~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")
 """Where OpenSSH also looks by default."""
 
 
-def below(folder: Path, path: str) -> Path:
-    """Paths in the inventory are relative to its folder."""
+def resolve_path(folder: Path, path: str) -> Path:
+    """Resolve a path relative to the inventory's directory."""
     return folder / Path(path).expanduser()
 
 
@@ -31,9 +31,9 @@ def pinned_host_key(line: str) -> tuple[paramiko.PKey, ...]:
 
 def known_host_keys(address: str, port: int, known_hosts: str | None, folder: Path) -> tuple[paramiko.PKey, ...]:
     """Look up a host in the known_hosts files. Raises BadInput if it has no key there."""
-    path = below(folder, known_hosts or KNOWN_HOSTS)
+    path = resolve_path(folder, known_hosts or KNOWN_HOSTS)
     if known_hosts is None:
-        text = "\n".join(_text(below(folder, usual)) for usual in (KNOWN_HOSTS, *FURTHER))
+        text = "\n".join(_read_or_empty(resolve_path(folder, default)) for default in (KNOWN_HOSTS, *OTHER_KNOWN_HOSTS))
     else:
         try:
             text = path.read_text("utf-8", "replace")
@@ -48,7 +48,7 @@ def known_host_keys(address: str, port: int, known_hosts: str | None, folder: Pa
     return tuple(keys)
 
 
-def _text(path: Path) -> str:
+def _read_or_empty(path: Path) -> str:
     try:
         return path.read_text("utf-8", "replace")
     except OSError:
@@ -69,7 +69,7 @@ def private_key(path: Path) -> paramiko.PKey:
     except Exception as error:  # paramiko and the libraries below it raise all kinds of exceptions
         if (key := _public_key(path)) is not None:
             return key
-        raise BadInput(f"'key' {path} is not a private key that SSH knows") from error
+        raise BadInput(f"'key' {path} is not a supported private key") from error
 
 
 def _public_key(path: Path) -> paramiko.PKey | None:

@@ -8,19 +8,19 @@ from typing import Final
 
 from raftstorm.harness.cluster.faketime import faketime_machine
 from raftstorm.harness.cluster.hosts.inventory import FOLDER, Host
-from raftstorm.harness.cluster.prerequisites import look_for, missing
+from raftstorm.harness.cluster.prerequisites import check_script, describe_missing
 from raftstorm.harness.control.ssh import SshControl
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.shell.firewall import QUEUES
-from raftstorm.harness.shell.server import last_words
+from raftstorm.harness.shell.firewall import PREROUTING_CHAIN
+from raftstorm.harness.shell.server import error_summary
 
 PYTHON: Final = (3, 11)
 TOOLS: Final = ("tar", "setsid", "tail", "env")
 PACKET_FILTER: Final = ("iptables", "iptables-restore")
-QUEUES_TEST: Final = {"iptables' table raw (for packets faults)": QUEUES.listing}
+QUEUES_TEST: Final = {"iptables' table raw (for packets faults)": PREROUTING_CHAIN.listing}
 """Checked before the host is claimed, since a claim with queues makes the cleanup look at that table."""
-BASE_OF_ROOT: Final = "/var/lib/raftstorm"
-_OTHERS_BASE: Final = ".raftstorm"
+ROOT_BASE: Final = "/var/lib/raftstorm"
+_USER_BASE: Final = ".raftstorm"
 _FACTS: Final = """\
 echo "machine=$(uname -m)"
 echo "kernel=$(uname -s)"
@@ -29,13 +29,12 @@ echo "home=$HOME"
 echo "ports=$(cat /proc/sys/net/ipv4/ip_local_port_range)"
 python3 -S -E -c 'import sys; print("python=%d.%d" % sys.version_info[:2])' 2>/dev/null"""
 TIMEOUT_S: Final = 20.0
-USUALLY_GIVEN_OUT: Final = (32768, 60999)
-"""The default range of ports that Linux gives to outgoing connections."""
+DEFAULT_EPHEMERAL_PORTS: Final = (32768, 60999)
 
 
 @dataclass(frozen=True)
-class Facts:
-    """A host's properties. `lacks` describes the missing prerequisites."""
+class HostFacts:
+    """A host's properties. `missing` describes the missing prerequisites."""
 
     machine: str
     kernel: str
@@ -44,30 +43,30 @@ class Facts:
     python: tuple[int, ...]
     ports: tuple[int, int]
     """The host's ephemeral port range."""
-    lacks: str
+    missing: str
 
 
-async def look(
-    control: SshControl, host: Host, demands: Mapping[str, str] | None = None, *, packet_filter: bool = False
-) -> Facts:
+async def query_host(
+    control: SshControl, host: Host, prerequisites: Mapping[str, str] | None = None, *, packet_filter: bool = False
+) -> HostFacts:
     """Query a host and run the test command of each prerequisite. Raises CannotRun, ControlError."""
-    wanted = _all_prerequisites(demands or {}, packet_filter)
-    result = await control.run(f"{_FACTS}\n{look_for(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
+    wanted = _all_prerequisites(prerequisites or {}, packet_filter)
+    result = await control.run(f"{_FACTS}\n{check_script(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
     if result.exit_code != 0:
-        raise CannotRun(f"{_describe(host)} does not run commands as {_effective_user(host)}: {last_words(result)}")
-    return _facts(result.stdout, missing(wanted, result.stdout))
+        raise CannotRun(f"{_describe(host)} does not run commands as {_effective_user(host)}: {error_summary(result)}")
+    return _parse_facts(result.stdout, describe_missing(wanted, result.stdout))
 
 
-def check(facts: Facts, host: Host) -> None:
-    """Raises CannotRun with everything that is missing."""
-    lacks = _problems(facts, host)
-    if lacks:
-        raise CannotRun(f"{_describe(host)} cannot run a node: {'; '.join(lacks)}.")
+def check(facts: HostFacts, host: Host) -> None:
+    """Raise CannotRun, listing every unmet prerequisite."""
+    problems = _problems(facts, host)
+    if problems:
+        raise CannotRun(f"{_describe(host)} cannot run a node: {'; '.join(problems)}.")
 
 
-def base_of(facts: Facts, host: Host) -> str:
+def base_directory(facts: HostFacts, host: Host) -> str:
     """Return the parent of the run directories on a host. Raises CannotRun."""
-    base = host.folder or (BASE_OF_ROOT if facts.uid == 0 else f"{facts.home}/{_OTHERS_BASE}")
+    base = host.folder or (ROOT_BASE if facts.uid == 0 else f"{facts.home}/{_USER_BASE}")
     if not FOLDER.fullmatch(base):
         raise CannotRun(
             f"{_describe(host)} has the home folder {facts.home!r}, which is not valid in LD_PRELOAD: set a "
@@ -76,9 +75,9 @@ def base_of(facts: Facts, host: Host) -> str:
     return base
 
 
-def _all_prerequisites(demands: Mapping[str, str], packet_filter: bool) -> dict[str, str]:
+def _all_prerequisites(prerequisites: Mapping[str, str], packet_filter: bool) -> dict[str, str]:
     tools = [*TOOLS, *(PACKET_FILTER if packet_filter else ())]
-    return {tool: f"command -v {tool}" for tool in tools} | dict(demands)
+    return {tool: f"command -v {tool}" for tool in tools} | dict(prerequisites)
 
 
 def _describe(host: Host) -> str:
@@ -89,36 +88,36 @@ def _effective_user(host: Host) -> str:
     return f"root by sudo of {host.user}" if host.as_root and host.user != "root" else host.user
 
 
-def _facts(output: str, lacks: str) -> Facts:
+def _parse_facts(output: str, missing: str) -> HostFacts:
     values = dict(line.split("=", 1) for line in output.splitlines() if "=" in line)
-    return Facts(
+    return HostFacts(
         machine=values.get("machine", "?"),
         kernel=values.get("kernel", "?"),
         uid=int(values.get("uid") or -1),
         home=values.get("home", ""),
         python=tuple(int(part) for part in values.get("python", "0").split(".")),
-        ports=_range(values.get("ports", "")),
-        lacks=lacks,
+        ports=_parse_port_range(values.get("ports", "")),
+        missing=missing,
     )
 
 
-def _range(output: str) -> tuple[int, int]:
+def _parse_port_range(output: str) -> tuple[int, int]:
     words = output.split()
-    return (int(words[0]), int(words[1])) if len(words) == 2 else USUALLY_GIVEN_OUT
+    return (int(words[0]), int(words[1])) if len(words) == 2 else DEFAULT_EPHEMERAL_PORTS
 
 
-def _problems(facts: Facts, host: Host) -> list[str]:
-    lacks = []
+def _problems(facts: HostFacts, host: Host) -> list[str]:
+    problems = []
     if facts.kernel != "Linux":
-        lacks.append(f"it runs {facts.kernel}, and faults need Linux")
+        problems.append(f"it runs {facts.kernel}, and faults need Linux")
     if facts.machine != faketime_machine():
-        lacks.append(
-            f"it is a {facts.machine}, and the libfaketime of this installation is for {faketime_machine()}: start "
-            "raftstorm on a machine of the same kind"
+        problems.append(
+            f"it is a {facts.machine}, and the libfaketime of this installation is for {faketime_machine()}: run "
+            "raftstorm on a machine of the same architecture"
         )
     if host.as_root and facts.uid != 0:
-        lacks.append(f"{_effective_user(host)} is not root there (uid {facts.uid})")
+        problems.append(f"{_effective_user(host)} is not root there (uid {facts.uid})")
     if facts.python < PYTHON:
         found = ".".join(map(str, facts.python)) if facts.python != (0,) else "none"
-        lacks.append(f"it needs python3 {'.'.join(map(str, PYTHON))} or newer, and has {found}")
-    return [*lacks, facts.lacks] if facts.lacks else lacks
+        problems.append(f"it needs python3 {'.'.join(map(str, PYTHON))} or newer, and has {found}")
+    return [*problems, facts.missing] if facts.missing else problems

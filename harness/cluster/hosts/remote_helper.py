@@ -1,16 +1,18 @@
-"""Runs on a host itself. This file is sent there as text and run by the host's own Python, so it needs only the
-standard library. It prints results as JSON, and errors in one line, with exit code 1.
+"""The script that claims, prepares and cleans up an SSH host.
+
+It is sent as text and run by the host's Python, so it uses only the standard library. It prints a JSON result, or a
+one-line error with exit code 1.
 
     claim BASE CLAIM       claims the host; prints null, or the existing claim
+    held BASE              prints the existing claim, or null
     make FOLDER USER       creates a directory owned by the user
     ports PORT...          prints the ports that are in use
     clock LIBRARY FOLDER   tests libfaketime; prints an error, or null
     release BASE CLAIM     removes and prints the claim's resources
 
-A claim is JSON: `folder` is the run's own folder, `chains` the prefix of its chains, and `packets` says whether there
-may also be chains in the table raw. Nothing else is touched: only processes with the folder in their environment, and
-only rules of these chains and the jumps to them. Runs of version 0.1.0 may also have left devices, whose names begin
-with `devices`: the program that created them, which is in the run's folder, removes them.
+A claim is JSON: `folder` is the run's directory, `chains` the prefix of its iptables chains, and `packets` whether the
+raw table may have some too. Only those chains, the jumps to them, and processes tagged with that directory are touched.
+Version 0.1.0 may also have left network devices with the prefix `devices`, which its own program removes.
 """
 
 from __future__ import annotations
@@ -30,15 +32,15 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-MARK = "RAFTSTORM_RUN"
+RUN_VARIABLE = "RAFTSTORM_RUN"
 LOCK = "claim"
 CHAINS = re.compile(r"raftstorm-[0-9a-f]+-")
 DEVICES = re.compile(r"rs[0-9a-f]+-")
 SHAPER = "state/packets.pyz"
 INTERFACES = "/sys/class/net"
 ATTEMPTS = 20
-GONE_S = 5.0
-LOOK_AGAIN_S = 0.005
+KILL_TIMEOUT_S = 5.0
+POLL_INTERVAL_S = 0.005
 OFFSET_S = 500.0
 SLACK_S = 5.0
 
@@ -55,21 +57,21 @@ def claim(base: str, text: str) -> str | None:
                 os.link(scratch, f"{base}/{LOCK}")
                 return None
             except FileExistsError:
-                return holder(base)
+                return read_claim(base)
             finally:
                 with suppress(FileNotFoundError):
                     os.unlink(scratch)
     raise OSError(f"{base}/{LOCK} keeps being removed by another process")
 
 
-def holder(base: str) -> str:
+def read_claim(base: str) -> str:
     with open(f"{base}/{LOCK}") as file:
         return file.read()
 
 
 def held(base: str) -> str | None:
     try:
-        return holder(base)
+        return read_claim(base)
     except FileNotFoundError:
         return None
 
@@ -82,14 +84,14 @@ def make(folder: str, user: str) -> None:
 
 
 def ports(*numbers: str) -> list[int]:
-    return [int(number) for number in numbers if taken(int(number))]
+    return [int(number) for number in numbers if port_in_use(int(number))]
 
 
-def taken(port: int) -> bool:
-    with socket.socket() as line:
-        line.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+def port_in_use(port: int) -> bool:
+    with socket.socket() as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            line.bind(("0.0.0.0", port))
+            listener.bind(("0.0.0.0", port))
         except OSError:
             return True
         return False
@@ -115,8 +117,8 @@ def clock(library: str, folder: str) -> str | None:
     if result.returncode != 0 or result.stderr.strip():
         return (result.stderr.strip().splitlines() or [f"exit code {result.returncode}"])[-1]
     read = [float(word) for word in result.stdout.split()]
-    for name, was, offset_s in (("wall", wall, OFFSET_S), ("monotonic", monotonic, 0.0)):
-        off_s = read[name == "monotonic"] - was
+    for name, before, offset_s in (("wall", wall, OFFSET_S), ("monotonic", monotonic, 0.0)):
+        off_s = read[name == "monotonic"] - before
         if not offset_s <= off_s <= offset_s + SLACK_S:
             return f"the {name} clock is off by {off_s:+.3f} s, not by {offset_s:+g} s"
     return None
@@ -133,7 +135,7 @@ def release(base: str, text: str) -> dict[str, list[str]]:
         )
     if held(base) != text:
         return {"processes": [], "chains": [], "devices": [], "folders": []}
-    killed = kill_marked(record["folder"])
+    killed = kill_run(record["folder"])
     devices = remove_devices(record["folder"], prefix) if prefix and record.get("packets") else []
     tables = ("filter", "raw") if record.get("packets") else ("filter",)
     chains = [chain for table in tables for chain in remove_chains(record["chains"], table)]
@@ -146,58 +148,58 @@ def release(base: str, text: str) -> dict[str, list[str]]:
     return {"processes": killed, "chains": chains, "devices": devices, "folders": folders}
 
 
-def kill_marked(folder: str) -> list[str]:
+def kill_run(folder: str) -> list[str]:
     """Kill the run's processes until none is left, since they may be forking."""
-    mark, killed = f"{MARK}={folder}".encode(), set()
-    deadline = time.monotonic() + GONE_S
-    while found := marked(mark):
+    tag, killed = f"{RUN_VARIABLE}={folder}".encode(), set()
+    deadline = time.monotonic() + KILL_TIMEOUT_S
+    while found := tagged_pids(tag):
         if time.monotonic() > deadline:
             raise OSError(f"the processes {', '.join(map(str, found))} survive SIGKILL")
-        killed |= set(end(found, mark, deadline))
+        killed |= set(kill_and_wait(found, tag, deadline))
     for pid in killed:
-        forget_clock(pid)
+        remove_faketime_files(pid)
     return [str(pid) for pid in sorted(killed)]
 
 
-def end(pids: Iterable[int], mark: bytes, deadline: float) -> list[int]:
+def kill_and_wait(pids: Iterable[int], tag: bytes, deadline: float) -> list[int]:
     """Kill the processes that have the run's tag, wait for them, and return their pids."""
-    held = [(pid, hold(pid)) for pid in pids]
+    pidfds = [(pid, open_pidfd(pid)) for pid in pids]
     try:
-        killed = [(pid, handle) for pid, handle in held if kill(pid, handle, mark)]
-        for pid, handle in killed:
-            wait_end(pid, handle, deadline)
+        killed = [(pid, pidfd) for pid, pidfd in pidfds if kill(pid, pidfd, tag)]
+        for pid, pidfd in killed:
+            wait_for_exit(pid, pidfd, deadline)
         return [pid for pid, _ in killed]
     finally:
-        for _, handle in held:
-            if handle is not None:
-                os.close(handle)
+        for _, pidfd in pidfds:
+            if pidfd is not None:
+                os.close(pidfd)
 
 
-def kill(pid: int, handle: int | None, mark: bytes) -> bool:
+def kill(pid: int, pidfd: int | None, tag: bytes) -> bool:
     """Kill a process if it has the run's tag, and return True if it did.
 
     The pidfd rules out pid reuse between the check and the signal. Without one (before Linux 5.3) a tiny race remains.
     """
     try:
-        if mark not in environment(pid):
+        if tag not in environment(pid):
             return False
-        strike(pid, handle)
+        send_sigkill(pid, pidfd)
         return True
     except ProcessLookupError:
         return False
 
 
-def hold(pid: int) -> int | None:
+def open_pidfd(pid: int) -> int | None:
     try:
         return os.pidfd_open(pid)
-    except (OSError, AttributeError):  # Python has no such function where it was built without
+    except (OSError, AttributeError):  # some Python builds lack pidfd_open
         return None
 
 
-def strike(pid: int, handle: int | None) -> None:
-    if handle is not None:
+def send_sigkill(pid: int, pidfd: int | None) -> None:
+    if pidfd is not None:
         try:
-            signal.pidfd_send_signal(handle, signal.SIGKILL)
+            signal.pidfd_send_signal(pidfd, signal.SIGKILL)
             return
         except ProcessLookupError:
             raise
@@ -206,15 +208,15 @@ def strike(pid: int, handle: int | None) -> None:
     os.kill(pid, signal.SIGKILL)
 
 
-def wait_end(pid: int, handle: int | None, deadline: float) -> None:
+def wait_for_exit(pid: int, pidfd: int | None, deadline: float) -> None:
     """Wait for all threads to exit. One that is blocked on disk I/O can still create a file."""
-    if handle is not None:
+    if pidfd is not None:
         poll = select.poll()
-        poll.register(handle, select.POLLIN)
+        poll.register(pidfd, select.POLLIN)
         poll.poll(max(0.0, deadline - time.monotonic()) * 1000)
         return
     while has_threads(pid) and time.monotonic() < deadline:
-        time.sleep(LOOK_AGAIN_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 def has_threads(pid: int) -> bool:
@@ -227,17 +229,17 @@ def has_threads(pid: int) -> bool:
         return False
 
 
-def forget_clock(pid: int) -> None:
+def remove_faketime_files(pid: int) -> None:
     """Removes the files that libfaketime leaves behind if a process is killed before node-start removes them."""
     for path in (f"/dev/shm/faketime_shm_{pid}", f"/dev/shm/sem.faketime_sem_{pid}"):
         with suppress(OSError):
             os.unlink(path)
 
 
-def marked(mark: bytes) -> list[int]:
+def tagged_pids(tag: bytes) -> list[int]:
     """Return the other processes that have the run's tag in their environment."""
     pids = (int(name) for name in os.listdir("/proc") if name.isdecimal())
-    return [pid for pid in pids if pid != os.getpid() and mark in environment(pid)]
+    return [pid for pid in pids if pid != os.getpid() and tag in environment(pid)]
 
 
 def environment(pid: int) -> list[bytes]:
@@ -258,7 +260,7 @@ def remove_devices(folder: str, prefix: str) -> list[str]:
     command = [sys.executable, "-S", "-E", program, "shape", request]
     result = subprocess.run(command, capture_output=True, text=True)
     if result.returncode != 0:
-        raise OSError(f"devices that hinder packets: {(result.stderr.strip().splitlines() or ['no reason given'])[-1]}")
+        raise OSError(f"packet fault devices: {(result.stderr.strip().splitlines() or ['no reason given'])[-1]}")
     return sorted(json.loads(result.stdout)["counts"])
 
 
@@ -266,10 +268,15 @@ def remove_chains(prefix: str, table: str) -> list[str]:
     if os.geteuid() != 0 or shutil.which("iptables") is None:
         return []
     rules = [shlex.split(line) for line in iptables("-t", table, "-S").splitlines()]
-    chains = [words[1] for words in rules if words[0] == "-N" and words[1].startswith(prefix)]
-    for words in rules:
-        if words[0] == "-A" and words[1] not in chains and words[-1] in chains and words[-2] in ("-j", "--jump"):
-            iptables("-t", table, "-D", *words[1:])
+    chains = [arguments[1] for arguments in rules if arguments[0] == "-N" and arguments[1].startswith(prefix)]
+    for arguments in rules:
+        if (
+            arguments[0] == "-A"
+            and arguments[1] not in chains
+            and arguments[-1] in chains
+            and arguments[-2] in ("-j", "--jump")
+        ):
+            iptables("-t", table, "-D", *arguments[1:])
     for chain in chains:
         iptables("-t", table, "-F", chain)
     for chain in chains:
@@ -277,10 +284,10 @@ def remove_chains(prefix: str, table: str) -> list[str]:
     return chains
 
 
-def iptables(*words: str) -> str:
-    result = subprocess.run(["iptables", "-w", "5", *words], capture_output=True, text=True)
+def iptables(*arguments: str) -> str:
+    result = subprocess.run(["iptables", "-w", "5", *arguments], capture_output=True, text=True)
     if result.returncode != 0:
-        raise OSError(f"iptables {' '.join(words)}: {result.stderr.strip()}")
+        raise OSError(f"iptables {' '.join(arguments)}: {result.stderr.strip()}")
     return result.stdout
 
 
@@ -294,9 +301,9 @@ COMMANDS: dict[str, Callable[..., object]] = {
 }
 
 
-def main(words: list[str]) -> int:
+def main(arguments: list[str]) -> int:
     try:
-        print(json.dumps(COMMANDS[words[0]](*words[1:])))
+        print(json.dumps(COMMANDS[arguments[0]](*arguments[1:])))
     except OSError as error:
         print(f"{error.filename}: {error.strerror}" if error.filename else error, file=sys.stderr)
     except (KeyError, subprocess.SubprocessError) as error:

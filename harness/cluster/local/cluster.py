@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.cluster.awaiting import all_of
+from raftstorm.harness.cluster.awaiting import gather_all
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.cluster.local import faulty_disk, run_directories
@@ -20,12 +20,12 @@ from raftstorm.harness.cluster.local.disks import LocalDisks
 from raftstorm.harness.cluster.local.network import RelayBarrier, RelayBypassDetector
 from raftstorm.harness.cluster.local.packets import LocalPackets
 from raftstorm.harness.cluster.local.ports import HOST, Ports
-from raftstorm.harness.cluster.local.relay.commands import Begin, Patience, Seat
-from raftstorm.harness.cluster.local.relay.connection import LINUX_GIVES_UP_S
+from raftstorm.harness.cluster.local.relay.commands import NodeConfig, SetSendTimeout, Start
+from raftstorm.harness.cluster.local.relay.connection import LINUX_SEND_TIMEOUT_S
 from raftstorm.harness.cluster.local.relay_client import RelayClient, start_relay
 from raftstorm.harness.cluster.local.resets import LocalResets
 from raftstorm.harness.cluster.local.run_processes import NODE, RUN
-from raftstorm.harness.cluster.prerequisites import look_for, missing
+from raftstorm.harness.cluster.prerequisites import check_script, describe_missing
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Address, Node
@@ -41,7 +41,7 @@ from raftstorm.harness.world import World
 _ALWAYS_PRESENT: Final = ("python3-msgpack",)
 """Prerequisites that raftstorm itself depends on. Skipping their check saves 0.2 s."""
 _PROBES: Final = "127.83.0"
-_MEASURES: Final = "127.83.1"
+_MEASUREMENTS: Final = "127.83.1"
 """The source addresses of link measurements. Servers connect from 127.0.0.1, so the relay can tell them apart."""
 
 
@@ -53,21 +53,22 @@ class LocalCluster(Cluster):
         name: str,
         node_names: Sequence[str],
         *,
-        demands: Mapping[str, str] | None = None,
+        prerequisites: Mapping[str, str] | None = None,
         keep: bool = False,
-        frail_disks: bool = False,
+        faulty_disks: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
     ) -> None:
         self._declared = ports
         self._name = name
         self._node_names = tuple(node_names)
-        self._prerequisites = demands or {}
+        self._prerequisites = prerequisites or {}
         self._keep = keep
-        self._faulty_disks = frail_disks
+        self._faulty_disks = faulty_disks
         self._clock_rates = clock_rates or {}
         self._probe_addresses, self._measuring_addresses = (
-            {name: f"{net}.{number}" for number, name in enumerate(node_names, start=1)} for net in (_PROBES, _MEASURES)
+            {name: f"{net}.{number}" for number, name in enumerate(node_names, start=1)}
+            for net in (_PROBES, _MEASUREMENTS)
         )
         self._folder: Path | None = None
         self._ports = Ports()
@@ -82,10 +83,10 @@ class LocalCluster(Cluster):
     def engine(self) -> str:
         return f"local processes, {platform.system()} {platform.release()}, Python {platform.python_version()}"
 
-    def able(self, world: World, system: System) -> Capabilities:
+    def capabilities(self, world: World, system: System) -> Capabilities:
         assert self._relay is not None, "the cluster has not been brought up"
-        self._relay.order(Patience(traits(system).gives_up_s or LINUX_GIVES_UP_S))
-        common = capabilities(world, self._nodes, system, frail_disks=self._faulty_disks)
+        self._relay.send(SetSendTimeout(traits(system).gives_up_s or LINUX_SEND_TIMEOUT_S))
+        common = capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks)
         layouts = [node.layout for node in self._nodes]
         known = {port for layout in layouts for port in (layout.client_port, layout.peer_port, *layout.ports.values())}
         detector = RelayBypassDetector(str(self._folder), known)
@@ -103,10 +104,10 @@ class LocalCluster(Cluster):
         )
 
     async def up(self) -> None:
-        check_processes()
-        wanted = [name for name in self._prerequisites if name not in _ALWAYS_PRESENT]
-        if wanted:
-            await check_demands({name: self._prerequisites[name] for name in wanted})
+        check_platform()
+        names = [name for name in self._prerequisites if name not in _ALWAYS_PRESENT]
+        if names:
+            await check_prerequisites({name: self._prerequisites[name] for name in names})
         try:
             await self._up()
         except BaseException:
@@ -123,10 +124,10 @@ class LocalCluster(Cluster):
         if folder is not None:
             await asyncio.to_thread(run_directories.remove, folder)
 
-    def leave(self) -> None:
+    def detach(self) -> None:
         self._ports.close()
         if self._relay is not None:
-            self._relay.let_go()
+            self._relay.detach()
 
     def shell_command(self, node: Node) -> str:
         command = f"cd {shlex.quote(str(Path(node.layout.data).parent))} && $SHELL"
@@ -138,13 +139,13 @@ class LocalCluster(Cluster):
         source = shipped_source()
         layouts = {name: self._layout(folder, name, source) for name in self._node_names}
         configs = {name: self._relay_config(name, layout) for name, layout in layouts.items()}
-        begin = Begin(str(folder), configs, stay=self._keep)
-        starting = asyncio.ensure_future(start_relay(begin, {**os.environ, RUN: str(folder)}))
+        start = Start(str(folder), configs, stay=self._keep)
+        starting = asyncio.ensure_future(start_relay(start, {**os.environ, RUN: str(folder)}))
         try:
             await asyncio.to_thread(_make_folders, list(layouts.values()), source)
         finally:
             self._relay, ports = await starting
-        controls = await all_of([self._control(folder, name, layout) for name, layout in layouts.items()])
+        controls = await gather_all([self._control(folder, name, layout) for name, layout in layouts.items()])
         routes = self._routes(layouts, ports)
         self._nodes = tuple(
             Node(
@@ -171,14 +172,14 @@ class LocalCluster(Cluster):
         }
 
     async def _control(self, folder: Path, name: str, layout: Layout) -> LocalControl:
-        marks = {RUN: str(folder), NODE: name}
+        tags = {RUN: str(folder), NODE: name}
         if not self._faulty_disks:
-            return LocalControl(name, marks)
-        environment = {**marks, **faulty_disk.environment(layout)}
-        return LocalControl(name, environment, await faulty_disk.put_in(LocalControl(name, environment), layout))
+            return LocalControl(name, tags)
+        environment = {**tags, **faulty_disk.environment(layout)}
+        return LocalControl(name, environment, await faulty_disk.mount(LocalControl(name, environment), layout))
 
-    def _relay_config(self, name: str, layout: Layout) -> Seat:
-        return Seat(
+    def _relay_config(self, name: str, layout: Layout) -> NodeConfig:
+        return NodeConfig(
             peer_ports=self._declared.peer_listeners(layout),
             pid_file=f"{layout.state}/{PID_FILE}",
             probe_address=self._probe_addresses[name],
@@ -192,25 +193,25 @@ class LocalCluster(Cluster):
             python=sys.executable,
             faketime=str(faketime_path()),
             listen=HOST,
-            client_port=self._ports.take(),
-            peer_port=self._ports.take(),
+            client_port=self._ports.reserve(),
+            peer_port=self._ports.reserve(),
             clock_rate=self._clock_rates.get(name, 1.0),
         )
-        return self._declared.assign(layout, self._ports.take)
+        return self._declared.assign(layout, self._ports.reserve)
 
 
-def check_processes() -> None:
+def check_platform() -> None:
     """Raise CannotRun if this platform cannot run the local backend."""
     if platform.system() != "Linux" or not Path("/proc/self/environ").exists():
         raise CannotRun("The local backend needs Linux with /proc: use --cluster docker.")
     faketime_path()
 
 
-async def check_demands(demands: Mapping[str, str]) -> None:
+async def check_prerequisites(prerequisites: Mapping[str, str]) -> None:
     """Raise CannotRun if this machine lacks one of the system's prerequisites."""
     nodes_python = f'python3() {{ {shlex.quote(sys.executable)} "$@"; }}'
-    result = await LocalControl("here", {}).run(f"{nodes_python}\n{look_for(demands)}")
-    if lacks := missing(demands, result.stdout):
+    result = await LocalControl("here", {}).run(f"{nodes_python}\n{check_script(prerequisites)}")
+    if lacks := describe_missing(prerequisites, result.stdout):
         raise CannotRun(f"This machine cannot run a node: {lacks}.")
 
 

@@ -17,48 +17,48 @@ from raftstorm.harness.shell.execution import Details, FaultError, evidence
 from raftstorm.harness.system import System
 from raftstorm.harness.world import World
 
-_CANNOT: Final = "local nodes write to this machine's own disk, which cannot be slow or fail for one of them"
+_UNSUPPORTED: Final = "local nodes write to this machine's own disk, which cannot be slow or fail for one of them"
 
 
 @dataclass(frozen=True)
 class FileDamage:
-    """A change at offset `at`, where `now` replaced `lost`. An empty `now` means truncation."""
+    """A change at offset `offset`, where `replacement` replaced `original`. An empty `replacement` means truncation."""
 
     path: Path
-    at: int
-    lost: bytes
-    now: bytes
+    offset: int
+    original: bytes
+    replacement: bytes
 
-    def words(self) -> Details:
-        if self.now:
-            return {"file": self.path.name, "byte": self.at, "was": self.lost[0], "is": self.now[0]}
-        return {"file": self.path.name, "size_bytes": self.at, "lost_bytes": len(self.lost)}
+    def describe(self) -> Details:
+        if self.replacement:
+            return {"file": self.path.name, "byte": self.offset, "was": self.original[0], "is": self.replacement[0]}
+        return {"file": self.path.name, "size_bytes": self.offset, "lost_bytes": len(self.original)}
 
-    def put(self, data: bytes) -> None:
+    def write(self, data: bytes) -> None:
         """Write at the damaged offset, replacing one byte or the truncated tail."""
         with self.path.open("r+b") as file:
-            file.seek(self.at)
+            file.seek(self.offset)
             file.write(data)
-            if not self.now:
+            if not self.replacement:
                 file.truncate()
             os.fsync(file.fileno())
 
 
-def durable_files(folder: Path) -> list[SyncedFile]:
+def synced_files(folder: Path) -> list[SyncedFile]:
     """List the data files. Sync points are unknown, so the first half of a lone file counts as settled."""
     sizes = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*") if path.is_file()}
     return [SyncedFile(path, size, size // 2 if len(sizes) == 1 else 0) for path, size in sizes.items()]
 
 
-def damage(folder: Path, wound: Damage) -> FileDamage:
+def apply_damage(folder: Path, damage: Damage) -> FileDamage:
     """Corrupt a file and return the record needed to undo it."""
-    path = folder / wound.path
-    lost = path.read_bytes()[wound.byte :]
-    if wound.bit is None:
-        change = FileDamage(path, wound.byte, lost, b"")
+    path = folder / damage.path
+    original = path.read_bytes()[damage.byte :]
+    if damage.bit is None:
+        change = FileDamage(path, damage.byte, original, b"")
     else:
-        change = FileDamage(path, wound.byte, lost[:1], bytes([lost[0] ^ 1 << wound.bit]))
-    change.put(change.now)
+        change = FileDamage(path, damage.byte, original[:1], bytes([original[0] ^ 1 << damage.bit]))
+    change.write(change.replacement)
     return change
 
 
@@ -67,9 +67,13 @@ def repair(change: FileDamage) -> bool:
     if not change.path.exists():
         return False
     content = change.path.read_bytes()
-    untouched = content[change.at : change.at + 1] == change.now if change.now else len(content) == change.at
+    untouched = (
+        content[change.offset : change.offset + 1] == change.replacement
+        if change.replacement
+        else len(content) == change.offset
+    )
     if untouched:
-        change.put(change.lost)
+        change.write(change.original)
     return untouched
 
 
@@ -81,22 +85,22 @@ class LocalDisks(CorruptibleDisks):
         self._damages: dict[str, list[FileDamage]] = {}
 
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
-        return evidence({}, [_CANNOT])
+        return evidence({}, [_UNSUPPORTED])
 
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence:
-        return evidence({}, [_CANNOT])
+        return evidence({}, [_UNSUPPORTED])
 
     async def verify_healed(self) -> Evidence:
         damaged = {name: [change.path.name for change in damages] for name, damages in self._damages.items()}
         return evidence(damaged, [f"{name}: {', '.join(paths)} is damaged" for name, paths in damaged.items()])
 
-    async def _durable(self, node: Node) -> Sequence[SyncedFile]:
-        return await asyncio.to_thread(durable_files, Path(node.layout.data))
+    async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
+        return await asyncio.to_thread(synced_files, Path(node.layout.data))
 
-    async def _apply_damage(self, node: Node, wound: Damage) -> Details:
-        change = await asyncio.to_thread(damage, Path(node.layout.data), wound)
+    async def _apply_damage(self, node: Node, damage: Damage) -> Details:
+        change = await asyncio.to_thread(apply_damage, Path(node.layout.data), damage)
         self._damages.setdefault(node.name, []).append(change)
-        return change.words()
+        return change.describe()
 
     async def _repair(self, node: Node) -> Details:
         """Undo the damage in reverse order, since changes may overlap."""

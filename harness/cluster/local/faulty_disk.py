@@ -18,16 +18,16 @@ from raftstorm.harness.cluster.docker.fuse import DEVICE
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node.layout import Layout
-from raftstorm.harness.shell.server import last_words
+from raftstorm.harness.shell.server import error_summary
 
 _DEBIAN_PACKAGES: Final = Path("/usr/lib/python3/dist-packages")
 """The package directory of Debian's system Python."""
-_WAIT_S: Final = 60.0
+_MOUNT_TIMEOUT_S: Final = 60.0
 """The mount timeout. Mounting takes under a second unless the machine is overloaded."""
 
 
 @cache
-def why_not() -> str | None:
+def unavailable_reason() -> str | None:
     """Return why faulty disks are unavailable on this machine, or None."""
     if os.geteuid() != 0:
         return "only root can mount their disks"
@@ -60,7 +60,7 @@ def _socket_from_code(layout: Layout) -> str:
     return os.path.relpath(f"{layout.state}/disk.sock", layout.code)
 
 
-async def put_in(outside: LocalControl, layout: Layout) -> list[str]:
+async def mount(control: LocalControl, layout: Layout) -> list[str]:
     """Mount a node's disk, and return the command prefix that enters its namespace. Raises CannotRun."""
     store, log, tool = f"{layout.data}-store", f"{layout.logs}/disk.log", f"{layout.tools}/node-disk"
     arguments = ["--store", store, "--mount", layout.data, "--control", _socket_from_code(layout)]
@@ -75,16 +75,16 @@ async def put_in(outside: LocalControl, layout: Layout) -> list[str]:
         "node_image.disk",
         *arguments,
     ]
-    nearby = f"cd {shlex.quote(layout.state)} && export RAFTSTORM_DISK_STATE=. || exit 2"
-    wrapper = f'#!/bin/sh\n{nearby}\nexec {shlex.join([sys.executable, "-SE", tool])} "$@"\n'
-    await outside.write_file(f"{layout.state}/node-disk", wrapper.encode(), mode=0o755)
-    result = await outside.run(
+    enter_state = f"cd {shlex.quote(layout.state)} && export RAFTSTORM_DISK_STATE=. || exit 2"
+    wrapper = f'#!/bin/sh\n{enter_state}\nexec {shlex.join([sys.executable, "-SE", tool])} "$@"\n'
+    await control.write_file(f"{layout.state}/node-disk", wrapper.encode(), mode=0o755)
+    result = await control.run(
         f"mkdir {shlex.quote(store)} && cd {shlex.quote(layout.code)} || exit 1\n"
         f"setsid {shlex.join(serve)} < /dev/null > {shlex.quote(log)} 2>&1 &\n"
         "echo $!; exec node-disk wait",
-        timeout_s=_WAIT_S,
+        timeout_s=_MOUNT_TIMEOUT_S,
     )
     if result.exit_code != 0:
-        raise CannotRun(f"Could not mount a local node's faulty disk: {last_words(result)}.")
+        raise CannotRun(f"Could not mount a local node's faulty disk: {error_summary(result)}.")
     pid = int(result.stdout.split()[0])
     return ["nsenter", f"--mount=/proc/{pid}/ns/mnt", "--"]

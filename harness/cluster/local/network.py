@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from raftstorm.harness.cluster.local.probe import probe
-from raftstorm.harness.cluster.local.relay.commands import Cut, Heal, Look
+from raftstorm.harness.cluster.local.relay.commands import Cut, GetPaths, Heal
 from raftstorm.harness.cluster.local.relay_client import RelayClient
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Link
@@ -17,7 +17,7 @@ from raftstorm.harness.shell.bypass import direct_connections
 class RelayBarrier:
     """Cuts links by making the relay hold their traffic."""
 
-    counted = "held_up"
+    counter_key = "held_up"
     """The evidence key for the sum of held bytes and connection attempts."""
 
     def __init__(self, relay: RelayClient, probe_addresses: Mapping[str, str]) -> None:
@@ -25,20 +25,20 @@ class RelayBarrier:
         self._probe_addresses = probe_addresses
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        await self._relay.tell(Cut(fault, [(source, node.name) for source in sources]))
+        await self._relay.execute(Cut(fault, [(source, node.name) for source in sources]))
 
     async def unblock(self, node: Node, fault: str) -> None:
-        await self._relay.tell(Heal(fault, node.name))
+        await self._relay.execute(Heal(fault, node.name))
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, int]:
-        states = {state.source: state for state in await self._relay.tell(Look(node.name))}
+        states = {state.source: state for state in await self._relay.execute(GetPaths(node.name))}
         cuts = {source: states[source].cuts[fault] for source in sources}
         return {source: cut.dials + cut.bytes for source, cut in cuts.items()}
 
     async def leftovers(self, node: Node) -> list[str]:
-        return sorted({fault for state in await self._relay.tell(Look(node.name)) for fault in state.cuts})
+        return sorted({fault for state in await self._relay.execute(GetPaths(node.name)) for fault in state.cuts})
 
-    def rule_of(self, fault: str) -> str:
+    def rule_name(self, fault: str) -> str:
         return fault
 
     async def probe(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> Mapping[str, str]:

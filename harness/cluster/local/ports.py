@@ -18,8 +18,8 @@ from raftstorm.harness.errors import CannotRun
 HOST: Final = "127.0.0.1"
 _FIRST: Final = 10_000
 _EPHEMERAL: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
-_USUAL_EPHEMERAL: Final = 32_768
-_TRIES: Final = 1_000
+_DEFAULT_EPHEMERAL: Final = 32_768
+_MAX_ATTEMPTS: Final = 1_000
 
 
 class Ports:
@@ -28,11 +28,11 @@ class Ports:
     def __init__(self) -> None:
         self._bound: list[socket.socket] = []
 
-    def take(self) -> int:
+    def reserve(self) -> int:
         """Reserve a free port. Raises CannotRun."""
         random = SystemRandom()
         end = _first_ephemeral()
-        for _ in range(_TRIES):
+        for _ in range(_MAX_ATTEMPTS):
             bound = _bind(random.randrange(_FIRST, end))
             if bound is not None:
                 self._bound.append(bound)
@@ -63,4 +63,4 @@ def _bind(port: int) -> socket.socket | None:
 def _first_ephemeral() -> int:
     with suppress(OSError, ValueError):
         return max(int(_EPHEMERAL.read_text("ascii").split()[0]), _FIRST + 1_000)
-    return _USUAL_EPHEMERAL
+    return _DEFAULT_EPHEMERAL

@@ -10,10 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.execution import run, script
-
-SILENT: Final = "silent"
-REACHED: Final = ("open", "refused")
+from raftstorm.harness.shell.execution import python_command, run
 
 _SCRIPT: Final = """\
 import errno, select, sys, time
@@ -47,8 +44,8 @@ for name, _ in dialing.values():
 
 async def probe(source: Node, address: str, targets: Mapping[str, Node], *, timeout_s: float) -> dict[str, str]:
     """Probe from `address`. Return "open", "refused", "silent" or an errno name for each target."""
-    words = [f"{name},{node.peer_address.replace(':', ',')}" for name, node in targets.items()]
-    output = await run(source, script(source, _SCRIPT, str(timeout_s), address, *words))
+    arguments = [f"{name},{node.peer_address.replace(':', ',')}" for name, node in targets.items()]
+    output = await run(source, python_command(source, _SCRIPT, str(timeout_s), address, *arguments))
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}
 
 
@@ -87,7 +84,7 @@ async def measure(
     source: Node, address: str, targets: Mapping[str, tuple[Node, int]], *, timeout_s: float
 ) -> dict[str, float | None]:
     """Send each target the given number of bytes. Return the round-trip times, with None for a timeout."""
-    words = [f"{name},{node.peer_address.replace(':', ',')},{size}" for name, (node, size) in targets.items()]
-    output = await run(source, script(source, _MEASURE, str(timeout_s), address, *words))
-    seconds = {name: float(passed) for name, passed in (line.split() for line in output.splitlines())}
+    arguments = [f"{name},{node.peer_address.replace(':', ',')},{size}" for name, (node, size) in targets.items()]
+    output = await run(source, python_command(source, _MEASURE, str(timeout_s), address, *arguments))
+    seconds = {name: float(elapsed) for name, elapsed in (line.split() for line in output.splitlines())}
     return {name: seconds.get(name) for name in targets}

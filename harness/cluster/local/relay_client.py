@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.cluster.local.relay.commands import Begin, Command, Done, PathState, Request
+from raftstorm.harness.cluster.local.relay.commands import Command, PathState, Request, Response, Start
 from raftstorm.harness.errors import CannotRun, ControlError
 
 LOG: Final = "relay.log"
@@ -28,14 +28,14 @@ class RelayClient:
         self._process = process
         self._log = log
         self._numbers = count(1)
-        self._pending: dict[int, asyncio.Future[Done]] = {}
+        self._pending: dict[int, asyncio.Future[Response]] = {}
         self._listening = asyncio.ensure_future(self._listen())
 
-    async def tell(self, command: Command) -> list[PathState]:
+    async def execute(self, command: Command) -> list[PathState]:
         """Run a command and return the path states in its response. Raises ControlError."""
-        return (await self.ask(command)).paths
+        return (await self.request(command)).paths
 
-    def order(self, command: Command) -> None:
+    def send(self, command: Command) -> None:
         """Send a command without waiting. The relay handles commands in order."""
         self._send(Request(0, command))
 
@@ -43,19 +43,19 @@ class RelayClient:
         assert self._process.stdin is not None
         self._process.stdin.write(msgspec.json.encode(request) + b"\n")
 
-    async def ask(self, command: Command | Begin) -> Done:
+    async def request(self, command: Command | Start) -> Response:
         """Send a command and wait for its response. Raises ControlError."""
         if self._listening.done():
-            raise self._error("is gone")
+            raise self._error("has exited")
         number = next(self._numbers)
-        future: asyncio.Future[Done] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         self._pending[number] = future
         try:
             self._send(Request(number, command))
             async with asyncio.timeout(_TIMEOUT_S):
                 return await future
         except TimeoutError as error:
-            raise self._error("does not answer") from error
+            raise self._error("does not respond") from error
         finally:
             del self._pending[number]
 
@@ -63,20 +63,20 @@ class RelayClient:
         """Dispatch responses until the relay exits."""
         assert self._process.stdout is not None
         while line := await self._process.stdout.readline():
-            done = msgspec.json.decode(line, type=Done)
-            future = self._pending.get(done.number)
+            response = msgspec.json.decode(line, type=Response)
+            future = self._pending.get(response.number)
             if future is not None and not future.done():
-                future.set_result(done)
+                future.set_result(response)
         for future in self._pending.values():
             if not future.done():
-                future.set_exception(self._error("is gone"))
+                future.set_exception(self._error("has exited"))
 
     def _error(self, problem: str) -> ControlError:
         output = self._log.read_text("utf-8", "replace").strip() if self._log.exists() else ""
         detail = f": {output.splitlines()[-1]}" if output else ""
         return ControlError(f"The network relay {problem}{detail}.")
 
-    def let_go(self) -> None:
+    def detach(self) -> None:
         """Close the relay's stdin. It then exits, unless it was started with `stay`."""
         self._listening.cancel()
         if self._process.stdin is not None:
@@ -91,9 +91,9 @@ class RelayClient:
         await asyncio.wait([self._listening])
 
 
-async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[RelayClient, dict[int, int]]:
+async def start_relay(start: Start, environment: Mapping[str, str]) -> tuple[RelayClient, dict[int, int]]:
     """Start the relay. Return its client and the relay port for each peer port. Raises CannotRun."""
-    log = Path(begin.folder) / LOG
+    log = Path(start.folder) / LOG
     with log.open("ab") as file:
         process = await asyncio.create_subprocess_exec(
             sys.executable,
@@ -109,7 +109,7 @@ async def start_relay(begin: Begin, environment: Mapping[str, str]) -> tuple[Rel
         )
     client = RelayClient(process, log)
     try:
-        return client, (await client.ask(begin)).ports
+        return client, (await client.request(start)).ports
     except ControlError as error:
         await client.end()
         raise CannotRun(f"The network relay could not be started: {error}") from error

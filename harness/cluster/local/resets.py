@@ -6,15 +6,15 @@ from collections.abc import Collection
 from typing import Final
 
 from raftstorm.harness.cluster.local.packets import link_of
-from raftstorm.harness.cluster.local.relay.commands import Calm, Look, PathState, Reset
+from raftstorm.harness.cluster.local.relay.commands import GetPaths, PathState, Reset, Restore
 from raftstorm.harness.cluster.local.relay_client import RelayClient
 from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.execution import evidence
 from raftstorm.harness.world import World
 
-SHOW_S: Final = 3.0
+RESET_TIMEOUT_S: Final = 3.0
 """How long to wait for a connection to reset, since nodes may still be reconnecting."""
-LOOK_S: Final = 0.02
+POLL_INTERVAL_S: Final = 0.02
 
 
 class LocalResets:
@@ -29,30 +29,30 @@ class LocalResets:
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
         now = await self._resets()
         before = self._before.setdefault(fault, {link.label: now[link.label] for link in sorted(links)})
-        await self._relay.tell(Reset(fault, sorted(links), every_s))
-        deadline_ns = self._world.now() + int((SHOW_S + every_s) * 1e9)
+        await self._relay.execute(Reset(fault, sorted(links), every_s))
+        deadline_ns = self._world.now() + int((RESET_TIMEOUT_S + every_s) * 1e9)
         while not any((resets := await self._since(before)).values()) and self._world.now() < deadline_ns:
-            await self._world.sleep(LOOK_S)
+            await self._world.sleep(POLL_INTERVAL_S)
         return evidence({"resets": resets}, [] if any(resets.values()) else ["there was no connection to reset"])
 
     async def end(self, fault: str) -> Evidence:
-        await self._relay.tell(Calm(fault))
-        left = [link_of(state).label for state in await self._states() if fault in state.resetting]
+        await self._relay.execute(Restore(fault))
+        remaining = [link_of(state).label for state in await self._states() if fault in state.resetting]
         resets = await self._since(self._before.get(fault, {}))
-        if not left:
+        if not remaining:
             self._before.pop(fault, None)
-        return evidence({"resets": resets}, [f"{words} is still reset because of {fault}" for words in left])
+        return evidence({"resets": resets}, [f"{label} is still reset because of {fault}" for label in remaining])
 
     async def verify_healed(self) -> Evidence:
-        left = sorted({fault for state in await self._states() for fault in state.resetting})
-        return evidence({}, [f"the relay still resets connections because of {fault}" for fault in left])
+        remaining = sorted({fault for state in await self._states() for fault in state.resetting})
+        return evidence({}, [f"the relay still resets connections because of {fault}" for fault in remaining])
 
     async def _since(self, before: dict[str, int]) -> dict[str, int]:
         now = await self._resets()
-        return {words: now[words] - count for words, count in before.items()}
+        return {label: now[label] - count for label, count in before.items()}
 
     async def _resets(self) -> dict[str, int]:
         return {link_of(state).label: state.resets for state in await self._states()}
 
     async def _states(self) -> list[PathState]:
-        return await self._relay.tell(Look())
+        return await self._relay.execute(GetPaths())

@@ -13,7 +13,7 @@ from typing import Final
 
 from raftstorm.harness.cluster.local.run_processes import kill_all
 from raftstorm.harness.cluster.owner import alive, owner
-from raftstorm.harness.cluster.private_directory import check_own, own_folder, where
+from raftstorm.harness.cluster.private_directory import check_private, ensure_private_directory, private_directory_path
 from raftstorm.harness.errors import CannotRun
 
 _OWNER: Final = "owner"
@@ -25,13 +25,13 @@ _ON_DISK: Final = Path("/var/tmp")
 
 def base() -> Path:
     """Return the parent of this user's run directories. A tmpfs is avoided, because instant syncs hide bugs."""
-    usual = where()
-    if "TMPDIR" in os.environ or not in_memory(usual.parent):
-        return usual
-    return _ON_DISK / usual.name
+    default = private_directory_path()
+    if "TMPDIR" in os.environ or not on_tmpfs(default.parent):
+        return default
+    return _ON_DISK / default.name
 
 
-def in_memory(folder: Path) -> bool:
+def on_tmpfs(folder: Path) -> bool:
     """Return True if the directory is on a tmpfs."""
     device = folder.stat().st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
@@ -43,7 +43,7 @@ def in_memory(folder: Path) -> bool:
 
 def claim(name: str, *, keep: bool) -> Path:
     """Create the run's directory atomically. Raises CannotRun if the name is taken."""
-    folder = own_folder(base()) / re.sub(r"[^a-zA-Z0-9_.-]", "-", name)
+    folder = ensure_private_directory(base()) / re.sub(r"[^a-zA-Z0-9_.-]", "-", name)
     try:
         new = Path(tempfile.mkdtemp(prefix=_NEW, dir=base()))
         (new / _OWNER).write_text(owner(), "utf-8")
@@ -105,5 +105,5 @@ def _in_use(folder: Path) -> bool:
 
 def _folders() -> Iterator[Path]:
     with suppress(OSError, CannotRun):
-        check_own(base())
+        check_private(base())
         yield from sorted(path for path in base().iterdir() if path.is_dir() and not path.is_symlink())

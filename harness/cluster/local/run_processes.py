@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftstorm.harness.cluster.hosts.remote_helper import end, forget_clock
+from raftstorm.harness.cluster.hosts.remote_helper import kill_and_wait, remove_faketime_files
 
 RUN: Final = "RAFTSTORM_RUN"
 """The variable that holds the run directory."""
 NODE: Final = "RAFTSTORM_NODE"
 """The variable that holds the node's name. The relay has none."""
-_GONE_S: Final = 10.0
+_KILL_TIMEOUT_S: Final = 10.0
 
 
 class RunProcess(NamedTuple):
@@ -22,14 +22,14 @@ class RunProcess(NamedTuple):
     node: str | None
 
 
-def marked(folder: str) -> Iterator[RunProcess]:
+def run_processes(folder: str) -> Iterator[RunProcess]:
     """Yield the run's processes, except the current one."""
     for name in os.listdir("/proc"):
-        if name.isdecimal() and int(name) != os.getpid() and (found := look(int(name), folder)):
+        if name.isdecimal() and int(name) != os.getpid() and (found := run_process(int(name), folder)):
             yield found
 
 
-def look(pid: int, folder: str) -> RunProcess | None:
+def run_process(pid: int, folder: str) -> RunProcess | None:
     """Return the process if it is alive and belongs to the run."""
     variables = environment(pid)
     if variables.get(RUN) != folder:
@@ -48,12 +48,12 @@ def environment(pid: int) -> dict[str, str]:
 def kill_all(folder: str) -> list[int]:
     """Kill all of the run's processes and return their pids. Raises TimeoutError."""
     killed: list[int] = []
-    mark = os.fsencode(f"{RUN}={folder}")
-    deadline = time.monotonic() + _GONE_S
-    while found := [one.pid for one in marked(folder)]:
+    tag = os.fsencode(f"{RUN}={folder}")
+    deadline = time.monotonic() + _KILL_TIMEOUT_S
+    while found := [process.pid for process in run_processes(folder)]:
         if time.monotonic() > deadline:
             raise TimeoutError(f"processes {found} did not exit")
-        killed += [pid for pid in end(found, mark, deadline) if pid not in killed]
+        killed += [pid for pid in kill_and_wait(found, tag, deadline) if pid not in killed]
     for pid in killed:
-        forget_clock(pid)
+        remove_faketime_files(pid)
     return killed

@@ -20,7 +20,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes, describe_status
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.progress import Display, Progress
-from raftstorm.harness.shell.server import printed
+from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.system import READY, UNAVAILABLE, System, traits
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
@@ -38,7 +38,9 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
         nodes = {node.name: node for node in cluster.nodes}
         monitor.start()
         try:
-            async for check in _Diagnosis(plan, world, system, nodes, cluster.able(world, system), monitor).run():
+            async for check in _Diagnosis(
+                plan, world, system, nodes, cluster.capabilities(world, system), monitor
+            ).run():
                 report(check)
         finally:
             monitor.stop()
@@ -101,7 +103,7 @@ class _Diagnosis:
             return Check(item, status.role != UNAVAILABLE, found, "the port is open: check connect() and status()")
         hint = f"the server must listen on port {node.layout.client_port}, and not only on localhost (see client_ports)"
         with suppress(RaftstormError):
-            found += "; its log ends with: " + " / ".join((await printed(node)).splitlines())
+            found += "; its log ends with: " + " / ".join((await log_tail(node)).splitlines())
         return Check(item, False, found, hint)
 
     async def _try_fault(self, kind: FaultKind) -> tuple[bool | None, str]:

@@ -1,9 +1,9 @@
-"""Commands on a node. Each takes one JSON object and prints one line of JSON.
+"""The command line of the packet agent. Each command takes a JSON object and prints one line of JSON.
 
-hinder {"path": the agent's socket, "ways": {address: impairment}, "number": of its queue}
-    -> {"counts": {address: ...}, "kernel": the node's counters}
-measure {"links": {address: [the effects to look for, everything that the link does]}, "seconds": 2.0}
-    -> {address: what was seen}
+impair {"path": agent socket, "impairments": {address: impairment}, "number": queue number}
+    -> {"counts": {address: packet counters}, "kernel": kernel counters}
+measure {"links": {address: [expected impairment, total impairment]}, "seconds": 2.0}
+    -> {address: ping statistics}
 """
 
 from __future__ import annotations
@@ -16,24 +16,24 @@ from pathlib import Path
 from time import monotonic, sleep
 from typing import Any, Final
 
-from raftstorm.harness.on_nodes.packets.agent import Agent, Ways, ask
-from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER, QueueTaken
+from raftstorm.harness.on_nodes.packets.agent import Agent, ImpairmentsByPeer, send_request
+from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER, QueueUnavailable
 from raftstorm.harness.on_nodes.packets.pings import measure
 
 QUEUES: Final = Path("/proc/net/netfilter/nfnetlink_queue")
 COUNTERS: Final = Path("/proc/net/snmp")
-END_S: Final = 2.0
+EXIT_TIMEOUT_S: Final = 2.0
 
 
-def hinder(path: str, ways: Ways, number: int = NUMBER) -> dict[str, Any]:
-    """Apply the impairments, starting or stopping the agent as needed. Raises QueueTaken, OSError."""
-    os.chdir(os.path.dirname(path))  # a socket's path may have 107 bytes, and hosts' folders may be deep
+def impair(path: str, impairments: ImpairmentsByPeer, number: int = DEFAULT_QUEUE_NUMBER) -> dict[str, Any]:
+    """Apply the impairments, starting or stopping the agent as needed. Raises QueueUnavailable, OSError."""
+    os.chdir(os.path.dirname(path))  # socket paths are limited to 107 bytes
     path = os.path.basename(path)
-    counts = ask(path, ways) if os.path.exists(path) else None
-    if counts is None and ways:
-        counts = _start_agent(path, ways, number)
-    elif not ways:
-        _wait_gone(number)
+    counts = send_request(path, impairments) if os.path.exists(path) else None
+    if counts is None and impairments:
+        counts = _start_agent(path, impairments, number)
+    elif not impairments:
+        _wait_for_exit(number)
     return {"counts": counts or {}, "kernel": counters()}
 
 
@@ -50,10 +50,10 @@ def counters() -> dict[str, int]:
     }
 
 
-def _start_agent(path: str, ways: Ways, number: int) -> dict[str, dict[str, int]]:
+def _start_agent(path: str, impairments: ImpairmentsByPeer, number: int) -> dict[str, dict[str, int]]:
     """Start the agent as a daemon."""
     agent = Agent(path, number)
-    counts = agent.hinder(ways)
+    counts = agent.impair(impairments)
     if os.fork() == 0:
         _daemonize(path)
         agent.serve()
@@ -70,25 +70,25 @@ def _daemonize(path: str) -> None:
         os.dup2(file, number)
 
 
-def _wait_gone(number: int) -> None:
-    """Waits until the kernel no longer lists an agent. The harness checks the result."""
-    deadline_s = monotonic() + END_S
-    while monotonic() < deadline_s and _is_held(number):
+def _wait_for_exit(number: int) -> None:
+    """Wait until the kernel no longer lists the agent's queue. The harness verifies the result."""
+    deadline_s = monotonic() + EXIT_TIMEOUT_S
+    while monotonic() < deadline_s and _is_bound(number):
         sleep(0.002)
 
 
-def _is_held(number: int) -> bool:
+def _is_bound(number: int) -> bool:
     lines = QUEUES.read_text().splitlines() if QUEUES.exists() else []
     return any(line.split()[0] == str(number) for line in lines)
 
 
-COMMANDS: Final[dict[str, Callable[..., Any]]] = {"hinder": hinder, "measure": measure}
+COMMANDS: Final[dict[str, Callable[..., Any]]] = {"impair": impair, "measure": measure}
 
 
 def main(command: str, arguments: str) -> int:
     try:
         print(json.dumps(COMMANDS[command](**json.loads(arguments))), flush=True)
-    except QueueTaken as error:
+    except QueueUnavailable as error:
         print(error, file=sys.stderr)
         return 1
     return 0

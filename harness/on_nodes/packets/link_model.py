@@ -6,14 +6,14 @@ from dataclasses import asdict, dataclass
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.on_nodes.impairment import FREE
+from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT
 
 NS: Final = 1_000_000_000
-MOST_BACKLOG_NS: Final = NS
+MAX_BACKLOG_NS: Final = NS
 """Packets that would wait longer than this for a narrow link are dropped, as by a router whose buffer is full."""
 
 
-class Copy(NamedTuple):
+class Delivery(NamedTuple):
     """One delivery of a packet. `due_ns` is None while the link is clogged."""
 
     due_ns: int | None
@@ -39,11 +39,11 @@ class Counts:
         return asdict(self)
 
 
-class Channel:
+class LinkModel:
     """Models the link from one peer."""
 
     def __init__(self, rng: Random) -> None:
-        self.impairment = FREE
+        self.impairment = NO_IMPAIRMENT
         self.counts = Counts()
         self._rng = rng
         self._last_ns = 0
@@ -51,7 +51,7 @@ class Channel:
         self._free_ns = 0
         """The time at which a bandwidth-limited link finishes its backlog."""
 
-    def fate(self, size: int, now_ns: int) -> list[Copy]:
+    def deliveries(self, size: int, now_ns: int) -> list[Delivery]:
         """Return zero, one or two deliveries for a packet of `size` bytes."""
         impairment = self.impairment
         self.counts.seen += 1
@@ -67,34 +67,34 @@ class Channel:
     def _happens(self, probability: float) -> bool:
         return self._rng.random() < probability
 
-    def _copy(self, size: int, now_ns: int) -> Copy | None:
+    def _copy(self, size: int, now_ns: int) -> Delivery | None:
         impairment = self.impairment
-        carried_ns = self._carried(size, now_ns, impairment.bytes_per_s) if impairment.bytes_per_s else now_ns
-        if carried_ns is None:
+        transmitted_ns = self._transmit(size, now_ns, impairment.bytes_per_s) if impairment.bytes_per_s else now_ns
+        if transmitted_ns is None:
             self.counts.overflowed += 1
             return None
         corrupt = bool(impairment.corrupt) and self._happens(impairment.corrupt)
         self.counts.corrupted += corrupt
         if impairment.clogged:
             self.counts.clogged += 1
-            return Copy(None, corrupt)
-        due_ns = self._due(carried_ns)
+            return Delivery(None, corrupt)
+        due_ns = self._due(transmitted_ns)
         self.counts.delayed += due_ns > now_ns
-        return Copy(due_ns, corrupt)
+        return Delivery(due_ns, corrupt)
 
-    def _carried(self, size: int, now_ns: int, bytes_per_s: float) -> int | None:
+    def _transmit(self, size: int, now_ns: int, bytes_per_s: float) -> int | None:
         """Return when the packet finishes transmitting, or None if the backlog is full."""
-        if self._free_ns - now_ns > MOST_BACKLOG_NS:
+        if self._free_ns - now_ns > MAX_BACKLOG_NS:
             return None
         self._free_ns = max(self._free_ns, now_ns) + round(size / bytes_per_s * NS)
         return self._free_ns
 
-    def _due(self, carried_ns: int) -> int:
+    def _due(self, transmitted_ns: int) -> int:
         impairment = self.impairment
         delay_s = impairment.delay_s
         if impairment.jitter_s:
             delay_s += self._rng.uniform(-impairment.jitter_s, impairment.jitter_s)
-        due_ns = carried_ns + round(delay_s * NS) if delay_s > 0 else carried_ns
+        due_ns = transmitted_ns + round(delay_s * NS) if delay_s > 0 else transmitted_ns
         if impairment.slow and self._happens(impairment.slow):
             self.counts.slow += 1
             return due_ns + round(self._rng.random() * impairment.slow_s * NS)
@@ -102,8 +102,8 @@ class Channel:
         return self._last_ns
 
 
-def flipped(packet: bytes, rng: Random) -> bytes:
-    """An IPv4 packet with one flipped bit in its payload. The header stays, so that it still finds its way."""
+def flip_bit(packet: bytes, rng: Random) -> bytes:
+    """Flip one payload bit of an IPv4 packet. The header is kept, so that the packet is still routed."""
     header = (packet[0] & 0x0F) * 4
     if len(packet) <= header:
         return packet

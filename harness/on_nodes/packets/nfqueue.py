@@ -1,8 +1,8 @@
-"""A queue of the kernel's packet filter, over netlink: only as much of the protocol as an agent needs.
+"""A minimal NFQUEUE client over netlink.
 
-Debian's bookworm has no Python package for it, and PyPI's would have to be compiled on the node. The protocol is a
-struct and a few attributes (linux/netfilter/nfnetlink_queue.h). Large packets that the network card would split arrive
-split (NFQA_CFG_F_GSO is not requested), with their checksums filled in.
+Debian bookworm has no Python package for this, and the one on PyPI would have to be compiled on the node. The protocol
+is a struct and a few attributes (linux/netfilter/nfnetlink_queue.h). NFQA_CFG_F_GSO is not requested, so large packets
+arrive segmented and with their checksums filled in.
 """
 
 from __future__ import annotations
@@ -15,10 +15,9 @@ from contextlib import suppress
 from sys import byteorder
 from typing import Final, NamedTuple
 
-NUMBER: Final = 7707
-"""The queue's number."""
-MOST_WAITING: Final = 20_000
-"""Packets that the kernel holds for the agent; further ones are dropped."""
+DEFAULT_QUEUE_NUMBER: Final = 7707
+MAX_QUEUE_LENGTH: Final = 20_000
+"""The kernel drops packets beyond this many."""
 
 _NETLINK_NETFILTER: Final = 12
 _SUBSYSTEM: Final = 3 << 8
@@ -57,8 +56,8 @@ class Packet(NamedTuple):
     data: bytes
 
 
-class QueueTaken(Exception):
-    """The queue is not available, for example because another process has it; `str(error)` is the reason."""
+class QueueUnavailable(Exception):
+    """The queue cannot be bound, for example because another process has it."""
 
 
 def attribute(kind: int, value: bytes) -> bytes:
@@ -80,7 +79,7 @@ def configuration(queue: int) -> list[bytes]:
     """Encode the requests that bind a queue, set its length and ask for whole packets."""
     parts = (
         (_COMMAND, struct.pack(">BBH", _BIND, 0, socket.AF_INET)),
-        (_LENGTH, struct.pack(">I", MOST_WAITING)),
+        (_LENGTH, struct.pack(">I", MAX_QUEUE_LENGTH)),
         (_PARAMETERS, struct.pack(">IB", 0xFFFF, _COPY_WHOLE)),
     )
     return [message(_CONFIG, _REQUEST | _ACK, queue, attribute(kind, value)) for kind, value in parts]
@@ -128,9 +127,9 @@ def _enlarge_buffer(netlink: socket.socket) -> None:
 
 
 class Queue:
-    """An NFQUEUE that stays bound until the process exits. Raises QueueTaken."""
+    """An NFQUEUE that stays bound until the process exits. Raises QueueUnavailable."""
 
-    def __init__(self, number: int = NUMBER) -> None:
+    def __init__(self, number: int = DEFAULT_QUEUE_NUMBER) -> None:
         self._number = number
         self._accepted = verdict(number, 0, accept=True)[:-4]
         """A pre-encoded accept verdict, without the trailing packet id."""
@@ -145,7 +144,7 @@ class Queue:
             for request in configuration(number):
                 self._request(request)
         except OSError as error:
-            raise QueueTaken(f"queue {number} of the packet filter is unavailable: {error.strerror}") from error
+            raise QueueUnavailable(f"queue {number} of the packet filter is unavailable: {error.strerror}") from error
         self._socket.setblocking(False)
 
     def fileno(self) -> int:
@@ -170,7 +169,7 @@ class Queue:
         """Buffer a verdict that drops a packet."""
         self._buffer(verdict(self._number, number, accept=False))
 
-    def tell(self) -> None:
+    def flush(self) -> None:
         """Send the buffered verdicts. The kernel applies them before this returns."""
         if self._verdicts:
             encoded, self._verdicts = self._verdicts, b""
@@ -178,7 +177,7 @@ class Queue:
 
     def _buffer(self, verdict: bytes) -> None:
         if len(self._verdicts) + len(verdict) > _MESSAGE_BYTES:
-            self.tell()
+            self.flush()
         self._verdicts += verdict
 
     def _send(self, request: bytes) -> None:

@@ -16,21 +16,21 @@ from typing import Any, Final
 
 from raftstorm.harness.on_nodes.impairment import Impairment
 
-TRAIN: Final = 20
+TRAIN_LENGTH: Final = 20
 SPACING_S: Final = 0.0005
 PAUSE_S: Final = 0.02
 """The gap between two trains."""
 SMALL_BYTES: Final = 56
 LARGE_BYTES: Final = 1400
 """The ping size for measuring bandwidth."""
-LARGE_TRAIN: Final = 6
+LARGE_TRAIN_LENGTH: Final = 6
 OVERTAKEN_BY: Final = 3
 """An unanswered ping is lost once this many later ones have been answered, unless packets overtake each other."""
-PATIENCE_S: Final = 0.25
-"""How long to wait for answers, in addition to the delay of the fault."""
-ENOUGH: Final = 12
+REPLY_TIMEOUT_S: Final = 0.25
+"""How long to wait for replies, on top of the injected delay."""
+SILENT_THRESHOLD: Final = 12
 """The number of unanswered pings after which a link counts as silent."""
-CLEAN: Final = 8
+HEALTHY_THRESHOLD: Final = 8
 """The number of consecutive in-order replies after which a link counts as healthy."""
 _REQUEST, _REPLY = 8, 0
 _HEADER: Final = struct.Struct(">BBHHH")
@@ -44,7 +44,7 @@ class Train:
         self.impairment = impairment
         self.link = impairment if link is None else link
         self._sent: list[float] = []
-        self._answers: dict[int, list[float]] = {}
+        self._replies: dict[int, list[float]] = {}
         self._order: list[int] = []
         """The numbers of answered pings, in the order of their first answers."""
 
@@ -56,24 +56,24 @@ class Train:
     def length(self) -> int:
         """The number of pings per train."""
         if self.impairment == Impairment():
-            return CLEAN
-        return LARGE_TRAIN if self.large else TRAIN
+            return HEALTHY_THRESHOLD
+        return LARGE_TRAIN_LENGTH if self.large else TRAIN_LENGTH
 
     def send(self, now_s: float) -> int:
         """Record a ping and return its sequence number."""
         self._sent.append(now_s)
         return len(self._sent) - 1
 
-    def answer(self, number: int, now_s: float) -> None:
+    def record_reply(self, number: int, now_s: float) -> None:
         if number >= len(self._sent):
             return
-        if number not in self._answers:
+        if number not in self._replies:
             self._order.append(number)
-        self._answers.setdefault(number, []).append(now_s)
+        self._replies.setdefault(number, []).append(now_s)
 
     @property
-    def twice(self) -> int:
-        return sum(len(times) > 1 for times in self._answers.values())
+    def duplicates(self) -> int:
+        return sum(len(times) > 1 for times in self._replies.values())
 
     @property
     def overtaken(self) -> int:
@@ -87,7 +87,7 @@ class Train:
     @property
     def timeout_s(self) -> float:
         """A ping that is not answered within this time is lost."""
-        return PATIENCE_S + self.max_delay_s + self.link.slow_s
+        return REPLY_TIMEOUT_S + self.max_delay_s + self.link.slow_s
 
     @property
     def max_delay_s(self) -> float:
@@ -95,7 +95,7 @@ class Train:
         return self.link.delay_s + self.link.jitter_s + (1.0 if self.link.bytes_per_s else 0.0)
 
     def lost(self, now_s: float) -> int:
-        unanswered = [number for number in range(len(self._sent)) if number not in self._answers]
+        unanswered = [number for number in range(len(self._sent)) if number not in self._replies]
         return sum(
             now_s - self._sent[number] > self.timeout_s or (not self.link.slow and self._passed(number))
             for number in unanswered
@@ -106,54 +106,54 @@ class Train:
 
     @property
     def round_trips_s(self) -> list[float]:
-        return [times[0] - self._sent[number] for number, times in self._answers.items()]
+        return [times[0] - self._sent[number] for number, times in self._replies.items()]
 
     @property
     def bytes_per_s(self) -> float | None:
         """The bandwidth, from the trains of large pings."""
-        arrivals = sorted(times[0] for times in self._answers.values())
-        if not self.large or len(arrivals) < LARGE_TRAIN:
+        arrivals = sorted(times[0] for times in self._replies.values())
+        if not self.large or len(arrivals) < LARGE_TRAIN_LENGTH:
             return None
-        spent_s = arrivals[LARGE_TRAIN - 1] - arrivals[0]
-        return (LARGE_TRAIN - 1) * (LARGE_BYTES + 28) / max(spent_s, 1e-6)
+        spent_s = arrivals[LARGE_TRAIN_LENGTH - 1] - arrivals[0]
+        return (LARGE_TRAIN_LENGTH - 1) * (LARGE_BYTES + 28) / max(spent_s, 1e-6)
 
     def shows(self, now_s: float) -> bool:
         """Return True once all expected effects have been observed."""
-        wanted, trips = self.impairment, self.round_trips_s
-        if wanted == Impairment():
+        expected, trips = self.impairment, self.round_trips_s
+        if expected == Impairment():
             return self.clean
-        if wanted.clogged:
-            return not trips and bool(self._sent) and now_s - self._sent[0] > PATIENCE_S
+        if expected.clogged:
+            return not trips and bool(self._sent) and now_s - self._sent[0] > REPLY_TIMEOUT_S
         return (
-            (not (wanted.loss or wanted.corrupt) or self.lost(now_s) > 0)
-            and (not wanted.duplicate or self.twice > 0)
-            and (not wanted.slow or self.overtaken > 0)
-            and (not wanted.delay_s or bool(trips))
-            and (not wanted.jitter_s or (bool(trips) and max(trips) - min(trips) >= wanted.jitter_s / 2))
-            and (not wanted.bytes_per_s or self.bytes_per_s is not None)
+            (not (expected.loss or expected.corrupt) or self.lost(now_s) > 0)
+            and (not expected.duplicate or self.duplicates > 0)
+            and (not expected.slow or self.overtaken > 0)
+            and (not expected.delay_s or bool(trips))
+            and (not expected.jitter_s or (bool(trips) and max(trips) - min(trips) >= expected.jitter_s / 2))
+            and (not expected.bytes_per_s or self.bytes_per_s is not None)
         )
 
     def silent(self, now_s: float) -> bool:
         """Return True if so many pings went unanswered that measuring is pointless."""
-        return len(self._sent) >= ENOUGH and not self._answers and now_s - self._sent[0] > self.timeout_s
+        return len(self._sent) >= SILENT_THRESHOLD and not self._replies and now_s - self._sent[0] > self.timeout_s
 
     def done(self, now_s: float) -> bool:
         return self.shows(now_s) or self.silent(now_s)
 
     @property
     def clean(self) -> bool:
-        latest = list(range(len(self._sent) - CLEAN, len(self._sent)))
-        once = all(len(self._answers.get(number, ())) == 1 for number in latest)
-        return len(self._sent) >= CLEAN and once and self._order[-CLEAN:] == latest
+        latest = list(range(len(self._sent) - HEALTHY_THRESHOLD, len(self._sent)))
+        once = all(len(self._replies.get(number, ())) == 1 for number in latest)
+        return len(self._sent) >= HEALTHY_THRESHOLD and once and self._order[-HEALTHY_THRESHOLD:] == latest
 
     def as_dict(self, now_s: float) -> dict[str, Any]:
         trips = self.round_trips_s
         report: dict[str, Any] = {
             "shown": self.shows(now_s),
             "sent": len(self._sent),
-            "answered": len(self._answers),
+            "answered": len(self._replies),
             "lost": self.lost(now_s),
-            "twice": self.twice,
+            "twice": self.duplicates,
             "overtaken": self.overtaken,
         }
         if trips:
@@ -195,34 +195,36 @@ class _Pinger:
         self._poll.register(icmp, select.POLLIN)
 
     def run(self, deadline_s: float) -> None:
-        while left := [address for address, train in self._trains.items() if not train.done(monotonic())]:
+        while pending := [address for address, train in self._trains.items() if not train.done(monotonic())]:
             if monotonic() > deadline_s:
                 return
-            for index in range(TRAIN):
-                for address in left:
+            for index in range(TRAIN_LENGTH):
+                for address in pending:
                     if index < self._trains[address].length:
                         self._ping(address)
                 self._listen(SPACING_S)
             self._listen(PAUSE_S)
-            if any(self._waits(address) for address in left):
-                self._wait_answers(left, deadline_s)
+            if any(self._waits(address) for address in pending):
+                self._wait_for_replies(pending, deadline_s)
 
     def _waits(self, address: str) -> bool:
         """Return True if this train's replies must arrive before the next train is useful."""
         link = self._trains[address].link
         return bool(link.bytes_per_s or link.delay_s or link.clogged)
 
-    def _wait_answers(self, left: list[str], deadline_s: float) -> None:
-        most_s = PATIENCE_S + max(self._trains[address].max_delay_s for address in left)
-        until_s = min(deadline_s, monotonic() + most_s)
-        while monotonic() < until_s and not all(self._trains[address].done(monotonic()) for address in left):
+    def _wait_for_replies(self, pending: list[str], deadline_s: float) -> None:
+        max_wait_s = REPLY_TIMEOUT_S + max(self._trains[address].max_delay_s for address in pending)
+        until_s = min(deadline_s, monotonic() + max_wait_s)
+        while monotonic() < until_s and not all(self._trains[address].done(monotonic()) for address in pending):
             self._listen(PAUSE_S)
 
     def _ping(self, address: str) -> None:
         train = self._trains[address]
         number = train.send(monotonic())
         try:
-            self._socket.sendto(request(self._id, number, LARGE_BYTES if train.large else SMALL_BYTES), (address, 0))
+            self._socket.sendto(
+                echo_request(self._id, number, LARGE_BYTES if train.large else SMALL_BYTES), (address, 0)
+            )
         except OSError:
             return  # no route, or no buffer: it counts as lost
 
@@ -230,19 +232,18 @@ class _Pinger:
         until_s = monotonic() + seconds
         while (left_s := until_s - monotonic()) > 0 and self._poll.poll(left_s * 1000):
             packet, (address, *_) = self._socket.recvfrom(1 << 16)
-            answered = answer(packet, self._id)
+            answered = parse_reply(packet, self._id)
             if answered is not None and address in self._trains:
-                self._trains[address].answer(answered, monotonic())
+                self._trains[address].record_reply(answered, monotonic())
 
 
-def request(ident: int, number: int, size: int) -> bytes:
-    """An ICMP echo request with this many bytes of payload."""
+def echo_request(ident: int, number: int, size: int) -> bytes:
     data = bytes(size - _HEADER.size)
     bare = _HEADER.pack(_REQUEST, 0, 0, ident, number & 0xFFFF) + data
     return _HEADER.pack(_REQUEST, 0, checksum(bare), ident, number & 0xFFFF) + data
 
 
-def answer(packet: bytes, ident: int) -> int | None:
+def parse_reply(packet: bytes, ident: int) -> int | None:
     """Return the sequence number of an echo reply, or None if it is not ours. The IP header is optional."""
     start = (packet[0] & 0x0F) * 4 if packet[0] >> 4 == 4 else 0
     number: int

@@ -50,23 +50,23 @@ def available_capabilities(cluster: str) -> tuple[str, ...]:
     """Returns the backend's capabilities, minus those that this machine cannot support."""
     missing: tuple[str, ...] = ()
     if cluster == "docker" and fuse.is_missing():
-        missing = fuse.NEED_IT
-    elif cluster == "local" and faulty_disk.why_not():
+        missing = fuse.CAPABILITIES
+    elif cluster == "local" and faulty_disk.unavailable_reason():
         missing = ("power",)  # files can be damaged without such disks
     return tuple(name for name in BACKEND_CAPABILITIES[cluster] if name not in missing)
 
 
 def unavailable_reason(cluster: str) -> str:
     """Explains why this machine does not support all of the backend's capabilities."""
-    return faulty_disk.why_not() or "" if cluster == "local" else fuse.MISSING
+    return faulty_disk.unavailable_reason() or "" if cluster == "local" else fuse.MISSING
 
 
-def limited_variants(cluster: str, *, frail_disks: bool) -> Mapping[str, tuple[str, ...]]:
+def limited_variants(cluster: str, *, faulty_disks: bool) -> Mapping[str, tuple[str, ...]]:
     """Returns the backend's `LIMITED_VARIANTS`. With faulty disks, every disk variant is available."""
     shapes = LIMITED_VARIANTS.get(cluster, {})
-    return {kind: prefixes for kind, prefixes in shapes.items() if kind != "disk" or not frail_disks}
+    return {kind: prefixes for kind, prefixes in shapes.items() if kind != "disk" or not faulty_disks}
 
 
 def needs_faulty_disks(faults: Sequence[str]) -> bool:
     """Returns whether any of the faults needs FUSE disks, which are slower and require privileges."""
-    return any(plugins.load("fault", name).needs in fuse.NEED_IT for name in faults)
+    return any(plugins.load("fault", name).needs in fuse.CAPABILITIES for name in faults)

@@ -150,7 +150,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         """True if the nodes' data must be on disks that support fault injection."""
         if self.steered:
             return self.cluster == "docker" and not fuse.is_missing()
-        if self.cluster == "local" and faulty_disk.why_not():
+        if self.cluster == "local" and faulty_disk.unavailable_reason():
             return False
         return needs_faulty_disks(self.nemesis)
 

@@ -78,7 +78,7 @@ def create_plan(experiment: Experiment, script: Script | None = None, inventory:
         experiment = msgspec.structs.replace(experiment, nemesis=script.kinds)
     workloads = [plugins.load("workload", name) for name in experiment.workload]
     kinds = restrict_variants(
-        load_kinds(experiment.nemesis), limited_variants(experiment.cluster, frail_disks=experiment.faulty_disks)
+        load_kinds(experiment.nemesis), limited_variants(experiment.cluster, faulty_disks=experiment.faulty_disks)
     )
     return Plan(experiment, workloads, kinds, inventory, script)
 

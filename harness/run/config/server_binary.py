@@ -11,7 +11,7 @@ from typing import Final
 
 from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.server import PROGRAMS, last_words
+from raftstorm.harness.shell.server import PROGRAMS, error_summary
 from raftstorm.harness.system import System, traits
 
 _MAGIC_BYTES: Final = (b"\x7fELF", b"#!")
@@ -49,7 +49,7 @@ async def upload(program: bytes, nodes: Sequence[Node], system: System) -> None:
         unpack = f"mkdir -p {shlex.quote(folder)} && gzip -d > {path} && chmod 755 {path}"
         result = await node.control.run(unpack, input=packed, timeout_s=UPLOAD_TIMEOUT_S)
         if result.exit_code != 0:
-            raise ControlError(f"The server could not be uploaded to {node.name}: {last_words(result)}")
+            raise ControlError(f"The server could not be uploaded to {node.name}: {error_summary(result)}")
 
 
 def required_packages(system: System, *, own_server: bool) -> Sequence[str]:

@@ -198,7 +198,7 @@ class ProtocolProbe:
             async with self._world.timeout(timeout_s):
                 if node not in self._connections or not self._connections[node].alive:
                     self._connections[node] = await dial(self._world, node, CLIENT_PORT, timeout_s=timeout_s)
-                return await self._connections[node].ask(request)
+                return await self._connections[node].send_request(request)
         except (TimeoutError, Unreachable, Disconnected):
             what = f"{node} does not respond to {_show(request)} in a healed, idle cluster"
             raise ProbeFailed(SERVED, node, what) from None

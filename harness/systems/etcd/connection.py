@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.system import Indefinite
-from raftstorm.harness.systems.etcd.errors import MALFORMED, refusal
+from raftstorm.harness.systems.etcd.errors import MALFORMED, classify_error
 from raftstorm.harness.systems.etcd.wire import Message
 from raftstorm.harness.world import Unreachable, World
 from raftstorm.harness.world.handshake import handshake
@@ -50,7 +50,7 @@ class EtcdConnection:
         reply = await self._http.receive()
         response = decode(reply.body)
         if reply.status != OK:
-            raise refusal(response)
+            raise classify_error(response)
         if not isinstance(response, dict):
             raise Indefinite(MALFORMED)
         return response

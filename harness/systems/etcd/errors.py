@@ -1,13 +1,10 @@
 """Classify etcd's errors as definite or indeterminate.
 
-Two groups are definite. etcd returns the first before it proposes anything (etcdserver/v3_server.go, the checks of
-etcdserver/api/v3rpc before it, and those of etcdserver/server.go before changes of the members). It returns the second
-when applying an entry changed nothing (etcdserver/apply.go, corrupt.go, lease/lessor.go, api/membership/cluster.go). A
-request that timed out, or that lost its leader or its server, may have become an entry and may still be applied. An
-error that is not in the table is not definite, whatever its HTTP or gRPC status.
-
-If the same text comes from several places, the worst of them counts. The call for a lock makes several requests:
-locks.py says what its errors mean.
+An error is definite if etcd returns it before proposing anything (etcdserver/v3_server.go, etcdserver/api/v3rpc, and
+etcdserver/server.go for membership changes), or if applying the entry changed nothing (etcdserver/apply.go, corrupt.go,
+lease/lessor.go, api/membership/cluster.go). A request that timed out, or lost its leader or server, may still be
+applied. Unlisted errors are indeterminate, whatever their HTTP or gRPC status, and so is a message that has both kinds
+of origin. Acquiring a lock takes several requests, whose errors locks.py interprets.
 """
 
 from __future__ import annotations
@@ -22,7 +19,7 @@ from raftstorm.harness.request_guard import TIMEOUT as TIMEOUT
 from raftstorm.harness.system import Definite, Indefinite, Refused
 
 
-class Meaning(NamedTuple):
+class Classification(NamedTuple):
     reason: str
     kind: type[Definite | Indefinite]
 
@@ -44,8 +41,10 @@ BEFORE_PROPOSING: Final = {
     "etcdserver: re-configuration failed due to not enough started members": "too-few-members",
     "etcdserver: bad leader transferee": "no-such-member",
 }
-"""Dropped proposals: raft tells the proposing node that there is no leader to forward to, or that the leader is handing
-over. A proposal that was forwarded and then dropped gets no error, and times out."""
+"""A proposal is reported as dropped only if there is no leader or it is transferring leadership.
+
+One that is dropped after being forwarded times out instead.
+"""
 
 NOTHING_CHANGED: Final = {
     "etcdserver: requested lease not found": NO_LEASE,
@@ -60,7 +59,7 @@ NOTHING_CHANGED: Final = {
 }
 """Errors from applying an entry that changed nothing. Some are also returned before proposing."""
 
-MAY_HAVE_HAPPENED: Final = {
+INDETERMINATE: Final = {
     "etcdserver: mvcc: database space exceeded": "no-space",
     "etcdserver: request timed out": "etcd-timeout",
     "etcdserver: request timed out, possibly due to previous leader failure": "etcd-timeout-leader-failed",
@@ -76,17 +75,18 @@ MAY_HAVE_HAPPENED: Final = {
     "context canceled": "etcd-cancelled",
     "transport is closing": "transport-closing",
 }
-"""`no-space` comes from the node that is asked, before it proposes anything; from all nodes once the alarm is raised;
-and for the entries that filled the database, which have been written (quotaApplierV3 in etcdserver/apply.go).
-`no-leader` and `not-leader` come from leases, whose keep-alives are forwarded to the leader. Promotions are forwarded
-too, repeatedly: a refusal may be the answer to the second request, after the first has promoted the member."""
+"""`no-space` is also returned for the entries that filled the database, which were written (quotaApplierV3 in
+etcdserver/apply.go).
 
-MEANINGS: Final[Mapping[str, Meaning]] = {
-    **{text: Meaning(reason, Definite) for text, reason in BEFORE_PROPOSING.items()},
-    **{text: Meaning(reason, Refused) for text, reason in NOTHING_CHANGED.items()},
-    **{text: Meaning(reason, Indefinite) for text, reason in MAY_HAVE_HAPPENED.items()},
+`no-leader` and `not-leader` come from lease keep-alives, which are forwarded to the leader. Promotions are forwarded
+with retries, so a rejection may follow a first attempt that succeeded.
+"""
+
+CLASSIFICATIONS: Final[Mapping[str, Classification]] = {
+    **{text: Classification(reason, Definite) for text, reason in BEFORE_PROPOSING.items()},
+    **{text: Classification(reason, Refused) for text, reason in NOTHING_CHANGED.items()},
+    **{text: Classification(reason, Indefinite) for text, reason in INDETERMINATE.items()},
 }
-"""The classification of each known error message."""
 
 UNKNOWN: Final = "unknown-error"
 """The prefix for errors that are in no table; etcd's message follows."""
@@ -100,10 +100,10 @@ HELD: Final = "held"
 NOT_HELD: Final = "not-held"
 
 
-def refusal(answer: Any) -> Definite | Indefinite:
+def classify_error(response: Any) -> Definite | Indefinite:
     """Convert the body of an error response into an exception."""
-    text = answer.get("message") or answer.get("error") if isinstance(answer, dict) else None
+    text = response.get("message") or response.get("error") if isinstance(response, dict) else None
     if not isinstance(text, str):
         return Indefinite(MALFORMED)
-    meaning = MEANINGS.get(text)
-    return Indefinite(f"{UNKNOWN}: {text}") if meaning is None else meaning.kind(meaning.reason)
+    classification = CLASSIFICATIONS.get(text)
+    return Indefinite(f"{UNKNOWN}: {text}") if classification is None else classification.kind(classification.reason)

@@ -14,8 +14,8 @@ import msgspec
 
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.calls import Session
 from raftstorm.harness.systems.etcd.errors import CONDITION, CONFLICT, MALFORMED, NO_SUCH_MODE, NOT_CAUGHT_UP
+from raftstorm.harness.systems.etcd.requester import SessionBase
 from raftstorm.harness.systems.etcd.transactions import keys_needed, perform
 from raftstorm.harness.systems.etcd.wire import Message
 
@@ -26,14 +26,14 @@ TXN: Final = "/v3/kv/txn"
 LINEARIZABLE: Final = "linearizable"
 SEQUENTIAL: Final = "sequential"
 READ_MODES: Final = (LINEARIZABLE, SEQUENTIAL, "stale")
-LOOK_AGAIN_S: Final = 0.01
+POLL_INTERVAL_S: Final = 0.01
 NEVER: Final = str(2**62)
 """A revision that no store ever reaches."""
 UNMATCHED: Final = "unmatched"
 """A failed compare-and-set writes this key, so that it gets its own revision like every other command."""
 
 
-class Keys(Session):
+class Keys(SessionBase):
     # Plain values
 
     async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
@@ -41,11 +41,11 @@ class Keys(Session):
         return Answer(value=_only_value(response), log_index=wire.revision(response))
 
     async def write(self, key: str, value: Any) -> Answer:
-        response = await self._calls.call(PUT, _pair(key, value))
+        response = await self._requester.call(PUT, _pair(key, value))
         return Answer(value=value, log_index=wire.revision(response))
 
     async def cas(self, key: str, expected: Any, new: Any) -> Answer:
-        response = await self._calls.call(
+        response = await self._requester.call(
             TXN,
             {
                 "compare": [_has_value(key, expected)],
@@ -64,30 +64,30 @@ class Keys(Session):
         """Add an element after a comparison over all keys, which widens the crash window of etcd issue 13766."""
         always_true = {**wire.EVERYTHING, "target": "MOD", "result": "LESS", "mod_revision": NEVER}
         put = {"request_put": _pair(_member(key, element), element)}
-        response = await self._calls.call(TXN, {"compare": [always_true], "success": [put]})
+        response = await self._requester.call(TXN, {"compare": [always_true], "success": [put]})
         if not wire.succeeded(response):
             raise Refused(CONDITION)
         return Answer(value=element, log_index=wire.revision(response))
 
     async def set_remove(self, key: str, element: Any) -> Answer:
-        response = await self._calls.call(DELETE, {"key": wire.key(_member(key, element))})
+        response = await self._requester.call(DELETE, {"key": wire.key(_member(key, element))})
         return Answer(value=element, log_index=wire.revision(response))
 
     async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Answer:
         response = await self._read(RANGE, {"key": wire.key(_member(key, element))}, mode, min_index)
-        return Answer(value=bool(wire.several(response, "kvs")), log_index=wire.revision(response))
+        return Answer(value=bool(wire.messages(response, "kvs")), log_index=wire.revision(response))
 
     async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
         response = await self._read(RANGE, wire.prefix(f"{key}/"), mode, min_index)
-        elements = [wire.value_of(pair) for pair in wire.several(response, "kvs")]
+        elements = [wire.value_of(pair) for pair in wire.messages(response, "kvs")]
         return Answer(value=elements, log_index=wire.revision(response))
 
-    # Names that are claimed once: an owner is a key below the name
+    # Claims: each owner is a key under the claimed name
 
     async def claim(self, key: str, owner: int) -> Answer:
         unclaimed = {**wire.prefix(f"{key}/"), "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
         put = {"request_put": _pair(_member(key, owner), owner)}
-        response = await self._calls.call(TXN, {"compare": [unclaimed], "success": [put]})
+        response = await self._requester.call(TXN, {"compare": [unclaimed], "success": [put]})
         if not wire.succeeded(response):
             raise Refused(CONDITION)
         return Answer(value=owner, log_index=wire.revision(response))
@@ -103,7 +103,7 @@ class Keys(Session):
         results, written = perform(steps, values)
         if not written:
             return Answer(value=results, log_index=index)
-        response = await self._calls.call(
+        response = await self._requester.call(
             TXN,
             {
                 "compare": [_unchanged(key, revision) for key, revision in revisions.items()],
@@ -130,7 +130,7 @@ class Keys(Session):
             response = await self._read_all(keys, LINEARIZABLE, 0)
             ranges = {key: _range_of(response, position) for position, key in enumerate(keys)}
             values = {key: _only_value(result) for key, result in ranges.items()}
-            changed = {key: wire.whole(_only_pair(result) or {}, "mod_revision") for key, result in ranges.items()}
+            changed = {key: wire.integer(_only_pair(result) or {}, "mod_revision") for key, result in ranges.items()}
             return values, changed, wire.revision(response)
         except Indefinite as error:
             raise Definite(str(error)) from error
@@ -147,11 +147,11 @@ class Keys(Session):
             raise Definite(NO_SUCH_MODE)
         body = {**request, "serializable": mode != LINEARIZABLE} if path == RANGE else request
         if mode != SEQUENTIAL:
-            return await self._calls.call(path, body)
+            return await self._requester.call(path, body)
         try:
             async with self._world.timeout(self._timeout_s):
-                while wire.revision(response := await self._calls.call(path, body)) < min_index:
-                    await self._world.sleep(LOOK_AGAIN_S)
+                while wire.revision(response := await self._requester.call(path, body)) < min_index:
+                    await self._world.sleep(POLL_INTERVAL_S)
                 return response
         except TimeoutError:
             raise Definite(NOT_CAUGHT_UP) from None
@@ -178,14 +178,14 @@ def _unchanged(key: str, revision: int) -> Message:
 
 def _range_of(response: Mapping[str, Any], position: int) -> Message:
     """Return the result of one read within a transaction."""
-    responses = wire.several(response, "responses")
+    responses = wire.messages(response, "responses")
     if position >= len(responses):
         raise Indefinite(MALFORMED)
-    return wire.part(responses[position], "response_range")
+    return wire.submessage(responses[position], "response_range")
 
 
 def _only_pair(response: Mapping[str, Any]) -> Message | None:
-    pairs = wire.several(response, "kvs")
+    pairs = wire.messages(response, "kvs")
     if len(pairs) > 1:
         raise Indefinite(MALFORMED)
     return pairs[0] if pairs else None

@@ -18,9 +18,9 @@ from typing import Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.calls import Calls, Session
 from raftstorm.harness.systems.etcd.errors import HELD, NO_LEASE, NOT_HELD, TIMEOUT
 from raftstorm.harness.systems.etcd.keys import RANGE, TXN
+from raftstorm.harness.systems.etcd.requester import Requester, SessionBase
 from raftstorm.harness.world import Task, World
 
 GRANT: Final = "/v3/lease/grant"
@@ -28,19 +28,18 @@ REVOKE: Final = "/v3/lease/revoke"
 KEEP_ALIVE: Final = "/v3/lease/keepalive"
 LOCK: Final = "/v3/lock/lock"
 ENDLESS_S: Final = 24 * 3600
-PATIENCE_S: Final = 0.3
+LOCK_WAIT_S: Final = 0.3
 """How long to wait for a lock that is held."""
-PATIENCE_KEPT_S: Final = 1.0
+RENEWED_LOCK_WAIT_S: Final = 1.0
 """How long to wait for a renewed lock, which holders keep for longer."""
-OFTEN: Final = 3
-"""The number of keep-alives per lease lifetime."""
-GIVE_UP_AGAIN_S: Final = 0.5
+KEEP_ALIVES_PER_TTL: Final = 3
+REVOKE_RETRY_INTERVAL_S: Final = 0.5
 
 
-class Locks(Session):
+class Locks(SessionBase):
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         super().__init__(world, node, timeout_s=timeout_s, session=session)
-        self._keepers: dict[tuple[str, int], Task[None]] = {}
+        self._renewals: dict[tuple[str, int], Task[None]] = {}
         """The keep-alive tasks, by lock and token."""
 
     async def acquire(self, key: str) -> Answer:
@@ -50,52 +49,52 @@ class Locks(Session):
         return (await self._acquire(key, seconds))[0]
 
     async def acquire_kept(self, key: str, seconds: float) -> Answer:
-        response, lease = await self._acquire(key, seconds, PATIENCE_KEPT_S)
+        response, lease = await self._acquire(key, seconds, RENEWED_LOCK_WAIT_S)
         assert isinstance(response.value, int)
-        self._keepers[key, response.value] = self._world.spawn(
-            self._keep_alive(lease, seconds / OFTEN), name="keep-alive"
+        self._renewals[key, response.value] = self._world.spawn(
+            self._keep_alive(lease, seconds / KEEP_ALIVES_PER_TTL), name="keep-alive"
         )
         return response
 
     async def release(self, key: str, token: int) -> Answer:
-        keeper = self._keepers.pop((key, token), None)
-        if keeper is not None:
-            keeper.cancel()
+        renewal = self._renewals.pop((key, token), None)
+        if renewal is not None:
+            renewal.cancel()
         owner = await self._owner(key)
-        if owner is None or wire.whole(owner, "create_revision") != token:
+        if owner is None or wire.integer(owner, "create_revision") != token:
             raise Refused(NOT_HELD)
         try:
             response = await self._delete(owner["key"], token)
         except Definite:
             raise
         except BaseException:
-            self._revoke_in_background(wire.whole(owner, "lease"), ENDLESS_S)
+            self._revoke_in_background(wire.integer(owner, "lease"), ENDLESS_S)
             raise
         if not wire.succeeded(response):
             raise Refused(NOT_HELD)
         return Answer(value=token, log_index=wire.revision(response))
 
     def close(self) -> None:
-        while self._keepers:
-            self._keepers.popitem()[1].cancel()
+        while self._renewals:
+            self._renewals.popitem()[1].cancel()
         super().close()
 
     async def _delete(self, key: str, token: int) -> wire.Message:
         created = {"target": "CREATE", "result": "EQUAL", "create_revision": str(token)}
-        return await self._calls.call(
+        return await self._requester.call(
             TXN,
             {"compare": [{"key": key, **created}], "success": [{"request_delete_range": {"key": key}}]},
         )
 
-    async def _acquire(self, key: str, seconds: float, wait_s: float = PATIENCE_S) -> tuple[Answer, int]:
+    async def _acquire(self, key: str, seconds: float, wait_s: float = LOCK_WAIT_S) -> tuple[Answer, int]:
         """Acquire the lock and return its token and lease."""
         lease = await self._lease(ceil(seconds))
         locked = None
         try:
-            locked = await self._calls.call(LOCK, {"name": wire.key(key), "lease": str(lease)}, timeout_s=wait_s)
+            locked = await self._requester.call(LOCK, {"name": wire.key(key), "lease": str(lease)}, timeout_s=wait_s)
             response = await self._token(locked)
         except (Definite, Indefinite) as error:
-            if not await _revoke(self._calls, lease):
+            if not await _revoke(self._requester, lease):
                 self._revoke_in_background(lease, seconds)
                 # Until the lock has been requested, nothing can be held.
                 raise error if locked is None and type(error) is Definite else Indefinite(str(error)) from None
@@ -111,56 +110,56 @@ class Locks(Session):
     async def _lease(self, seconds: int) -> int:
         """Grant a lease. It holds no lock yet, so every failure raises Definite."""
         try:
-            return wire.whole(await self._calls.call(GRANT, {"TTL": str(seconds)}), "ID")
+            return wire.integer(await self._requester.call(GRANT, {"TTL": str(seconds)}), "ID")
         except Indefinite as error:
             raise Definite(str(error)) from error
 
     def _revoke_in_background(self, lease: int, seconds: float) -> None:
         """Revoke a lease in a background task, which may outlive the session."""
-        self._world.spawn(self._retry_revoke(lease, seconds), name="give up a lease")
+        self._world.spawn(self._retry_revoke(lease, seconds), name="revoke-lease")
 
     async def _retry_revoke(self, lease: int, seconds: float) -> None:
         deadline_ns = self._world.now() + int(seconds * 1e9)
-        calls = Calls(self._world, self._node, timeout_s=self._timeout_s)
+        requester = Requester(self._world, self._node, timeout_s=self._timeout_s)
         try:
-            while not await _revoke(calls, lease) and self._world.now() < deadline_ns:
-                await self._world.sleep(GIVE_UP_AGAIN_S)
+            while not await _revoke(requester, lease) and self._world.now() < deadline_ns:
+                await self._world.sleep(REVOKE_RETRY_INTERVAL_S)
         finally:
-            calls.close()
+            requester.close()
 
     async def _token(self, locked: wire.Message) -> Answer | None:
         """Return the lock's fencing token, or None if the lock is no longer held."""
-        response = await self._calls.call(RANGE, {"key": locked.get("key")})
-        pairs = wire.several(response, "kvs")
+        response = await self._requester.call(RANGE, {"key": locked.get("key")})
+        pairs = wire.messages(response, "kvs")
         if not pairs:
             return None
-        return Answer(value=wire.whole(pairs[0], "create_revision"), log_index=wire.revision(response))
+        return Answer(value=wire.integer(pairs[0], "create_revision"), log_index=wire.revision(response))
 
     async def _keep_alive(self, lease: int, every_s: float) -> None:
         """Renew a lease over a separate connection. Failures are ignored, as in a naive user of a mutex."""
-        calls = Calls(self._world, self._node, timeout_s=every_s)
+        requester = Requester(self._world, self._node, timeout_s=every_s)
         try:
             while True:
                 await self._world.sleep(every_s)
                 with suppress(Definite, Indefinite):
-                    await calls.call(KEEP_ALIVE, {"ID": str(lease)})
+                    await requester.call(KEEP_ALIVE, {"ID": str(lease)})
         finally:
-            calls.close()
+            requester.close()
 
     async def _owner(self, key: str) -> wire.Message | None:
         """Return the key that holds the lock. Nothing has changed yet, so every failure raises Definite."""
         first = {"sort_order": "ASCEND", "sort_target": "CREATE", "limit": "1"}
         try:
-            pairs = wire.several(await self._calls.call(RANGE, {**wire.prefix(f"{key}/"), **first}), "kvs")
+            pairs = wire.messages(await self._requester.call(RANGE, {**wire.prefix(f"{key}/"), **first}), "kvs")
         except Indefinite as error:
             raise Definite(str(error)) from error
         return pairs[0] if pairs else None
 
 
-async def _revoke(calls: Calls, lease: int) -> bool:
+async def _revoke(requester: Requester, lease: int) -> bool:
     """Revoke a lease, and return True if it certainly no longer exists and so cannot hold a key."""
     try:
-        await calls.call(REVOKE, {"ID": str(lease)})
+        await requester.call(REVOKE, {"ID": str(lease)})
     except (Definite, Indefinite) as error:
         return str(error) == NO_LEASE
     return True

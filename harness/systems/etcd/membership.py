@@ -24,8 +24,8 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Definite, Indefinite, Status
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.keys import DELETE
+from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import MEMBERS
 from raftstorm.harness.world import World
 from raftstorm.harness.world.gather import gather
@@ -34,17 +34,17 @@ from raftstorm.harness.world.sync import Lock
 ADD: Final = "/v3/cluster/member/add"
 REMOVE: Final = "/v3/cluster/member/remove"
 PROMOTE: Final = "/v3/cluster/member/promote"
-HAND_OVER: Final = "/v3/maintenance/transfer-leadership"
-NOTHING: Final = "nothing"
+TRANSFER: Final = "/v3/maintenance/transfer-leadership"
+ABSENT_KEY: Final = "nothing"
 """A key that never exists."""
-ASK_S: Final = 1.0
-HAND_OVER_S: Final = 2.0
+REQUEST_TIMEOUT_S: Final = 1.0
+TRANSFER_TIMEOUT_S: Final = 2.0
 """The timeout of a leadership transfer. The leader gives up after one second without reporting it."""
-PATIENCE_S: Final = 8.0
+PROGRESS_TIMEOUT_S: Final = 8.0
 """How long to wait after the last step, which may have caused two elections."""
-MOST_S: Final = 60.0
+MAX_RECONCILE_S: Final = 60.0
 """The time limit while the voters stay the same, which ends a loop of members that exit right after joining."""
-ASK_AGAIN_S: Final = 0.1
+POLL_INTERVAL_S: Final = 0.1
 
 
 class Member(NamedTuple):
@@ -53,7 +53,7 @@ class Member(NamedTuple):
     learner: bool
 
 
-class Newcomers(Protocol):
+class MemberLifecycle(Protocol):
     """The system methods needed to add a member. All except `status` raise ControlError."""
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
@@ -69,32 +69,32 @@ class EtcdMembership:
 
     leavers_end: Final = True
 
-    def __init__(self, world: World, nodes: Sequence[Node], system: Newcomers) -> None:
+    def __init__(self, world: World, nodes: Sequence[Node], system: MemberLifecycle) -> None:
         self._world = world
         self._nodes = {node.name: node for node in nodes}
         self._system = system
         self._removed: dict[str, tuple[str, ...]] = {}
         self._must_remove: set[int] = set()
-        """Members that have to be removed, wherever they are."""
+        """The ids of members that must be removed even if their node is desired."""
         self._renewed: dict[str, int] = {}
         """The member id that each node was last reset for."""
         self._lock = Lock(world)
-        self._acted_ns = 0
+        self._progress_ns = 0
         """The time of the last progress. A fixed deadline could expire during one slow server start."""
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         self._removed[fault] = tuple(names)
-        if not self._wanted():
+        if not self._desired_members():
             return Evidence(effective=False, reason="no member would be left")
         return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:
         self._removed.pop(fault, None)
-        return await self._reconcile() if self._wanted() else Evidence(effective=True)
+        return await self._reconcile() if self._desired_members() else Evidence(effective=True)
 
     async def transfer(self, to: str) -> Evidence:
         deadline_ns = self._deadline()
-        requested, trouble = False, ""
+        requested, last_error = False, ""
         while self._world.now() < deadline_ns:
             try:
                 leader = await self._leader()
@@ -103,9 +103,9 @@ class EtcdMembership:
                 requested = True
                 await self._transfer_leadership(leader.id, to)
             except (Definite, Indefinite) as error:
-                trouble = str(error)
-            await self._world.sleep(ASK_AGAIN_S)
-        return Evidence(effective=False, reason=f"nobody handed over to {to}: {trouble}")
+                last_error = str(error)
+            await self._world.sleep(POLL_INTERVAL_S)
+        return Evidence(effective=False, reason=f"leadership was not transferred to {to}: {last_error}")
 
     async def verify_healed(self) -> Evidence:
         everyone = list(self._nodes)
@@ -117,35 +117,35 @@ class EtcdMembership:
         problem = None if voting == everyone else f"the members are {voting}, not {everyone}"
         return Evidence(effective=problem is None, details={"members": voting}, reason=problem)
 
-    def _wanted(self) -> list[str]:
-        """The nodes that should be members."""
-        out = {name for names in self._removed.values() for name in names}
-        return [name for name in self._nodes if name not in out]
+    def _desired_members(self) -> list[str]:
+        removed = {name for names in self._removed.values() for name in names}
+        return [name for name in self._nodes if name not in removed]
 
     def _deadline(self) -> int:
-        """The deadline of a change that begins now."""
-        return self._world.now() + int(PATIENCE_S * 1e9)
+        return self._world.now() + int(PROGRESS_TIMEOUT_S * 1e9)
 
     async def _reconcile(self) -> Evidence:
         """Apply changes one at a time until the members are the desired ones. Raises ControlError."""
         since_ns, before = self._world.now(), list[str]()
-        self._acted_ns = since_ns
+        self._progress_ns = since_ns
         while True:
             async with self._lock:
-                members, changed, trouble = await self._step()
-            if not changed and not trouble:
+                members, changed, last_error = await self._step()
+            if not changed and not last_error:
                 return Evidence(effective=True, details={"members": [member.node for member in members]})
             if changed:
-                self._acted_ns = self._world.now()
+                self._progress_ns = self._world.now()
             if (voting := [member.node for member in members if not member.learner]) not in ([], before):
                 since_ns, before = self._world.now(), voting
             if not changed and self._is_late(since_ns):
-                return Evidence(effective=False, reason=f"the members are not yet {self._wanted()}: {trouble}")
-            await self._world.sleep(ASK_AGAIN_S)
+                return Evidence(
+                    effective=False, reason=f"the members are not yet {self._desired_members()}: {last_error}"
+                )
+            await self._world.sleep(POLL_INTERVAL_S)
 
     def _is_late(self, since_ns: int) -> bool:
         now_ns = self._world.now()
-        return now_ns - self._acted_ns >= PATIENCE_S * 1e9 or now_ns - since_ns >= MOST_S * 1e9
+        return now_ns - self._progress_ns >= PROGRESS_TIMEOUT_S * 1e9 or now_ns - since_ns >= MAX_RECONCILE_S * 1e9
 
     async def _step(self) -> tuple[list[Member], bool, str]:
         """Attempt one change. Return the members, whether a change was made, and any error."""
@@ -159,12 +159,12 @@ class EtcdMembership:
 
     async def _change(self, leader: str, members: Sequence[Member]) -> bool:
         """Make the next change, if any. The last voter is kept, because etcd panics with only learners."""
-        wanted = self._wanted()
-        leaving = [member for member in members if member.node not in wanted or member.id in self._must_remove]
+        desired = self._desired_members()
+        leaving = [member for member in members if member.node not in desired or member.id in self._must_remove]
         if not any(not member.learner for member in members if member not in leaving):
             leaving = [member for member in leaving if member.learner]
         learners = [member for member in members if member.learner]
-        missing = [name for name in wanted if name not in {member.node for member in members}]
+        missing = [name for name in desired if name not in {member.node for member in members}]
         if leaving:
             await self._remove_one(leader, leaving, members)
         elif learners:
@@ -196,27 +196,30 @@ class EtcdMembership:
             await self._system.renew(node, [self._nodes[member.node] for member in members])
             self._renewed[node.name] = learner.id
             await self._system.start(node)
-            self._acted_ns = self._world.now()
-        if await self._system.status(self._world, node, timeout_s=ASK_S) is None:
+            self._progress_ns = self._world.now()
+        if await self._system.status(self._world, node, timeout_s=REQUEST_TIMEOUT_S) is None:
             if await self._system.pid(node) is None:
                 self._must_remove.add(learner.id)
-            raise Definite(f"{node.name} does not answer yet")
+            raise Definite(f"{node.name} does not respond yet")
         await self._request(leader, PROMOTE, {"ID": str(learner.id)})
 
     async def _transfer_leadership(self, leader: str, to: str) -> None:
         for member in await self._members(leader):
             if member.node == to:
-                await self._request(leader, HAND_OVER, {"targetID": str(member.id)}, timeout_s=HAND_OVER_S)
+                await self._request(leader, TRANSFER, {"targetID": str(member.id)}, timeout_s=TRANSFER_TIMEOUT_S)
                 return
         raise Definite(f"{to} is not a member")
 
     async def _leader(self) -> Status:
-        """The node that leads in the highest term. Raises Definite."""
-        requests = {name: self._system.status(self._world, node, timeout_s=ASK_S) for name, node in self._nodes.items()}
+        """Return the status of the leader of the highest term. Raises Definite."""
+        requests = {
+            name: self._system.status(self._world, node, timeout_s=REQUEST_TIMEOUT_S)
+            for name, node in self._nodes.items()
+        }
         statuses = (await gather(self._world, requests, name="members")).values()
         leading = [status for status in statuses if status is not None and status.role == "leader"]
         if not leading:
-            raise Definite("nobody leads")
+            raise Definite("there is no leader")
         return max(leading, key=lambda status: status.term)
 
     async def _members(self, leader: str) -> list[Member]:
@@ -225,31 +228,30 @@ class EtcdMembership:
         A no-op delete goes through the log first, so that the list is not stale. It also makes the last removal
         durable: a sole member that forgot it would wait for its peer forever.
         """
-        await self._request(leader, DELETE, {"key": wire.key(NOTHING)})
-        listed = wire.several(await self._request(leader, MEMBERS, {}), "members")
+        await self._request(leader, DELETE, {"key": wire.key(ABSENT_KEY)})
+        listed = wire.messages(await self._request(leader, MEMBERS, {}), "members")
         by_url = {tuple(entry.get("peerURLs", ())): entry for entry in listed}
         return [
-            Member(wire.whole(entry, "ID"), name, bool(entry.get("isLearner")))
+            Member(wire.integer(entry, "ID"), name, bool(entry.get("isLearner")))
             for name, node in self._nodes.items()
             if (entry := by_url.get((peer_url(node),))) is not None
         ]
 
     async def _request(
-        self, name: str, path: str, request: Mapping[str, Any], *, timeout_s: float = ASK_S
+        self, name: str, path: str, request: Mapping[str, Any], *, timeout_s: float = REQUEST_TIMEOUT_S
     ) -> wire.Message:
-        calls = Calls(self._world, self._nodes[name], timeout_s=timeout_s)
+        requester = Requester(self._world, self._nodes[name], timeout_s=timeout_s)
         try:
-            return await calls.call(path, request)
+            return await requester.call(path, request)
         finally:
-            calls.close()
+            requester.close()
 
 
 def peer_url(node: Node) -> str:
-    """The URL by which members know each other."""
     return f"http://{node.peer_address}"
 
 
 def _transfer_evidence(leader: Status, requested: bool) -> Evidence:
     if not requested:
-        return Evidence(effective=False, reason=f"{leader.id} leads already")
+        return Evidence(effective=False, reason=f"{leader.id} is already the leader")
     return Evidence(effective=True, details={"leader": leader.id, "term": leader.term})

@@ -26,18 +26,18 @@ class EtcdReplacements:
         self._membership = membership
         self._lost: dict[str, tuple[str, ...]] = {}
         self._empty: set[str] = set()
-        """Nodes whose data are gone, partly or completely."""
+        """Nodes whose data has been deleted, at least in part."""
 
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
         lost = {name for others in self._lost.values() for name in others} | set(names)
         if 2 * len(lost) >= len(self._nodes):
-            return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} together are not a minority")
+            return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} would not be a minority")
         self._lost[fault] = tuple(names)
-        began = self._world.now()
+        start_ns = self._world.now()
         killed = await self._processes.kill(names)
         if not killed.effective:
             return killed
-        after = {IN_FORCE: round((self._world.now() - began) / 1e9, 3)}  # from then on they are out of the cluster
+        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}  # the nodes are unavailable from here on
         removed = await self._membership.remove(fault, names)
         if not removed.effective:
             return removed

@@ -14,8 +14,8 @@ import msgspec
 
 from raftstorm.harness.system import Definite, ReplicaSummary, Status
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.connection import VERSION
+from raftstorm.harness.systems.etcd.requester import Requester
 
 VARIABLES: Final = "/debug/vars"
 RAFT: Final = "raft.status"
@@ -27,46 +27,46 @@ HASH_KV_SINCE: Final = (3, 5, 10)
 RANGE: Final = "/v3/kv/range"
 
 
-async def ask_status(calls: Calls, name: str) -> Status:
+async def query_status(requester: Requester, name: str) -> Status:
     """Return the status of the node called `name`. Raises Definite or Indefinite."""
-    raft = wire.part(await calls.call(VARIABLES, None), RAFT)
+    raft = wire.submessage(await requester.call(VARIABLES, None), RAFT)
     return Status(
         id=name,
-        term=wire.whole(raft, "term"),
+        term=wire.integer(raft, "term"),
         role=wire.text(raft, "raftState").removeprefix("State").lower(),
-        leader=(await _names(calls)).get(wire.text(raft, "lead")),
-        commit=wire.whole(raft, "commit"),
-        applied=wire.whole(raft, "applied"),
+        leader=(await _names(requester)).get(wire.text(raft, "lead")),
+        commit=wire.integer(raft, "commit"),
+        applied=wire.integer(raft, "applied"),
     )
 
 
-async def ask_state(calls: Calls) -> ReplicaSummary | None:
+async def query_state(requester: Requester) -> ReplicaSummary | None:
     """Return the node's revision and hash, or None if it applied entries meanwhile.
 
     This uses Maintenance/Status, so call it only on current members. Raises Definite or Indefinite.
     """
-    before = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
-    content = await _hash_keys(calls)
-    after = wire.whole(await calls.call(STATUS, {}), "raftAppliedIndex")
+    before = wire.integer(await requester.call(STATUS, {}), "raftAppliedIndex")
+    content = await _hash_keys(requester)
+    after = wire.integer(await requester.call(STATUS, {}), "raftAppliedIndex")
     if before != after:
         return None
     return ReplicaSummary(after, content)
 
 
-async def _hash_keys(calls: Calls) -> dict[str, int | str]:
+async def _hash_keys(requester: Requester) -> dict[str, int | str]:
     """Hash all revisions with HashKV or, on older servers, the current keys as this member stores them."""
-    version = wire.text(await calls.call(VERSION, None), "etcdserver")
+    version = wire.text(await requester.call(VERSION, None), "etcdserver")
     if tuple(map(int, re.findall(r"\d+", version))) >= HASH_KV_SINCE:
-        response = await calls.call(HASH_KV, {})
-        return {"revision": wire.revision(response), "hash": wire.whole(response, "hash")}
-    response = await calls.call(RANGE, {**wire.EVERYTHING, "serializable": True})
-    keys = msgspec.json.encode(wire.several(response, "kvs"), order="sorted")
+        response = await requester.call(HASH_KV, {})
+        return {"revision": wire.revision(response), "hash": wire.integer(response, "hash")}
+    response = await requester.call(RANGE, {**wire.EVERYTHING, "serializable": True})
+    keys = msgspec.json.encode(wire.messages(response, "kvs"), order="sorted")
     return {"revision": wire.revision(response), "hash": sha256(keys).hexdigest()[:16]}
 
 
-async def _names(calls: Calls) -> dict[str, str]:
+async def _names(requester: Requester) -> dict[str, str]:
     """Return member names by hexadecimal id. Learners report none. Raises Indefinite."""
     with suppress(Definite):
-        members = wire.several(await calls.call(MEMBERS, {}), "members")
-        return {f"{wire.whole(member, 'ID'):x}": str(member["name"]) for member in members if "name" in member}
+        members = wire.messages(await requester.call(MEMBERS, {}), "members")
+        return {f"{wire.integer(member, 'ID'):x}": str(member["name"]) for member in members if "name" in member}
     return {}

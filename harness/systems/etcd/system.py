@@ -1,10 +1,7 @@
 """Install, start and inspect etcd.
 
-A node gets its options in a file. Every member knows all others from the start, and they find out by themselves which
-of them leads. A node that joins later gets the members of that time.
-
-Clock faults do not work with etcd: Go asks the kernel for the time, not the C library, so libfaketime does not reach
-it. Nor could they be proven, since the time that etcd reports (the date of its HTTP answers) is in whole seconds.
+Clock faults are unsupported. Go reads the time without libc, so libfaketime has no effect, and etcd reports its time
+only in whole seconds (the HTTP Date header), which could not verify them.
 """
 
 from __future__ import annotations
@@ -19,16 +16,16 @@ from raftstorm.harness.base_system import BaseSystem
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Membership, Processes
-from raftstorm.harness.shell.server import end_server, remove_data, start_server
+from raftstorm.harness.shell.server import kill_server, remove_data, start_server
 from raftstorm.harness.system import Definite, Indefinite, Program, ReplicaSummary, Status
-from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.keys import READ_MODES
 from raftstorm.harness.systems.etcd.logs import EtcdLogs
 from raftstorm.harness.systems.etcd.membership import EtcdMembership, peer_url
 from raftstorm.harness.systems.etcd.replacement import EtcdReplacements
-from raftstorm.harness.systems.etcd.status import ask_state, ask_status
+from raftstorm.harness.systems.etcd.requester import Requester
+from raftstorm.harness.systems.etcd.status import query_state, query_status
 from raftstorm.harness.world import World
 
 TOKEN: Final = "raftstorm"
@@ -74,7 +71,7 @@ class EtcdSystem(BaseSystem):
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
         """Stop the server, delete its data and configure it to join `members`. Raises ControlError."""
-        await end_server(node)
+        await kill_server(node)
         if remaining := (await remove_data(node))["left"]:
             raise ControlError(f"Could not remove the data of {node.name}: {', '.join(remaining)} are still there.")
         config = {**configuration(node, members), "initial-cluster-state": "existing"}
@@ -82,32 +79,32 @@ class EtcdSystem(BaseSystem):
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         """Query the status over a new connection, which also proves that the node accepts clients."""
-        calls = Calls(world, node, timeout_s=timeout_s)
+        requester = Requester(world, node, timeout_s=timeout_s)
         try:
-            return await ask_status(calls, node.name)
+            return await query_status(requester, node.name)
         except (Definite, Indefinite):
             return None
         finally:
-            calls.close()
+            requester.close()
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
-        calls = Calls(world, node, timeout_s=timeout_s)
+        requester = Requester(world, node, timeout_s=timeout_s)
         try:
-            return str((await calls.call(VERSION, None))["etcdserver"])
+            return str((await requester.call(VERSION, None))["etcdserver"])
         except (Definite, Indefinite):
             return None
         finally:
-            calls.close()
+            requester.close()
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
-        calls = Calls(world, node, timeout_s=timeout_s)
+        requester = Requester(world, node, timeout_s=timeout_s)
         try:
-            state = await ask_state(calls)
+            state = await query_state(requester)
             return None if state is None else {"the store": state}
         except (Definite, Indefinite):
             return None
         finally:
-            calls.close()
+            requester.close()
 
 
 def config_path(node: Node) -> str:
@@ -127,8 +124,8 @@ def configuration(node: Node, nodes: Sequence[Node]) -> dict[str, Any]:
         "initial-advertise-peer-urls": peer_url(node),
         "initial-cluster": ",".join(f"{member.name}={peer_url(member)}" for member in nodes),
         "initial-cluster-token": TOKEN,
-        # It would refuse changes for five seconds after any connection broke. Its purpose is that no quorum is
-        # lost to members that never start, which `EtcdMembership` ensures by itself.
+        # This check rejects changes for five seconds after any connection breaks. It guards against members that never
+        # start, which `EtcdMembership` already does.
         "strict-reconfig-check": False,
         "enable-grpc-gateway": True,  # off by default if options come in a file, otherwise on
         "logger": "zap",

@@ -21,12 +21,12 @@ def keys_needed(steps: Sequence[Sequence[Any]]) -> list[str]:
     return [key for key, kind in first.items() if kind != "w"]
 
 
-def perform(steps: Sequence[Sequence[Any]], held: Mapping[str, Any]) -> tuple[list[list[Any]], dict[str, Any]]:
+def perform(steps: Sequence[Sequence[Any]], values: Mapping[str, Any]) -> tuple[list[list[Any]], dict[str, Any]]:
     """Apply the steps to the current values, and return the completed steps and the writes.
 
     Raises Refused if a condition is false.
     """
-    current, written = dict(held), dict[str, Any]()
+    current, written = dict(values), dict[str, Any]()
     results = []
     for kind, key, argument in steps:
         if kind == "at-least":

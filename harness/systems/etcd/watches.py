@@ -1,7 +1,7 @@
 """Watch operations on top of etcd's streaming watch API.
 
-A stream stays open between calls, and the next call continues it. It is opened again if it broke, or if a call asks for
-another revision than the next. Events that came before a stream broke are still returned.
+A stream stays open between calls. It is reopened if it broke or a call does not continue from its last revision. Events
+received before a stream broke are still returned.
 """
 
 from __future__ import annotations
@@ -11,31 +11,31 @@ from typing import Any, Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.calls import Session
 from raftstorm.harness.systems.etcd.connection import OK, EtcdConnection, decode, dial
-from raftstorm.harness.systems.etcd.errors import MALFORMED, NO_HELLO, NOT_CAUGHT_UP, REFUSED, refusal
+from raftstorm.harness.systems.etcd.errors import MALFORMED, NO_HELLO, NOT_CAUGHT_UP, REFUSED, classify_error
 from raftstorm.harness.systems.etcd.keys import RANGE
+from raftstorm.harness.systems.etcd.requester import SessionBase
 from raftstorm.harness.world import Disconnected, Unreachable, World
 
 WATCH: Final = "/v3/watch"
 LINGER_S: Final = 0.05
 """How long to wait after an event for further ones."""
-MOST_EVENTS: Final = 100
+MAX_EVENTS: Final = 100
 """The approximate limit on events per response."""
 DELETED: Final = "DELETE"
 
-Told = tuple[int, str, Any]
-"""An event consists of revision, key and value."""
+WatchEvent = tuple[int, str, Any]
+"""The revision, key and value."""
 
 
-class Stream:
+class WatchStream:
     """An open watch. `last` is the revision of the last event returned, or the one the watch started after."""
 
     def __init__(self, connection: EtcdConnection, after: int) -> None:
         self.last = after
         self._connection = connection
         self._rest = b""
-        self._waiting: list[Told] = []
+        self._buffered: list[WatchEvent] = []
 
     @property
     def alive(self) -> bool:
@@ -44,14 +44,14 @@ class Stream:
     def close(self) -> None:
         self._connection.close()
 
-    def take(self) -> list[Told]:
+    def take(self) -> list[WatchEvent]:
         """Return the buffered events and advance `last`."""
-        taken, self._waiting = self._waiting, []
+        taken, self._buffered = self._buffered, []
         if taken:
             self.last = taken[-1][0]
         return taken
 
-    async def more(self) -> int:
+    async def receive(self) -> int:
         """Wait for data and return the number of buffered events. It is safe to cancel and call again."""
         part = await self._connection.receive_part()
         if not part:
@@ -59,26 +59,26 @@ class Stream:
             raise Disconnected("the stream ended")
         *lines, self._rest = (self._rest + part).split(b"\n")
         for line in lines:
-            self._waiting += _events(decode(line))
-        return len(self._waiting)
+            self._buffered += _events(decode(line))
+        return len(self._buffered)
 
 
-class Watches(Session):
+class Watches(SessionBase):
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
         super().__init__(world, node, timeout_s=timeout_s, session=session)
-        self._streams: dict[str, Stream] = {}
+        self._streams: dict[str, WatchStream] = {}
         """The open streams, by prefix."""
 
     async def watch(self, prefix: str, *, after: int, seconds: float) -> Answer:
         stream = await self._stream(prefix, after)
-        events: list[Told] = []
+        events: list[WatchEvent] = []
         try:
             async with self._world.timeout(seconds):
-                await stream.more()
-                while len(events) < MOST_EVENTS:
+                await stream.receive()
+                while len(events) < MAX_EVENTS:
                     events += stream.take()
                     async with self._world.timeout(LINGER_S):
-                        await stream.more()
+                        await stream.receive()
         except TimeoutError:
             pass
         except Disconnected as error:
@@ -92,13 +92,13 @@ class Watches(Session):
 
     async def watch_to_newest(self, prefix: str) -> Answer:
         newest = await self._newest(prefix)
-        events: list[Told] = []
+        events: list[WatchEvent] = []
         try:
             async with self._world.timeout(self._timeout_s):
                 stream = await self._open(prefix, 0)
                 try:
                     while stream.last < newest:
-                        await stream.more()
+                        await stream.receive()
                         events += stream.take()
                 finally:
                     stream.close()
@@ -117,12 +117,12 @@ class Watches(Session):
         self._streams.pop(prefix).close()
 
     async def _newest(self, prefix: str) -> int:
-        """The index of the last write to any key with this prefix, 0 if there is none."""
+        """Return the revision of the last write under a prefix, or 0."""
         last = {"sort_order": "DESCEND", "sort_target": "MOD", "limit": "1", "keys_only": True}
-        pairs = wire.several(await self._calls.call(RANGE, {**wire.prefix(prefix), **last}), "kvs")
-        return wire.whole(pairs[0], "mod_revision") if pairs else 0
+        pairs = wire.messages(await self._requester.call(RANGE, {**wire.prefix(prefix), **last}), "kvs")
+        return wire.integer(pairs[0], "mod_revision") if pairs else 0
 
-    async def _stream(self, prefix: str, after: int) -> Stream:
+    async def _stream(self, prefix: str, after: int) -> WatchStream:
         """Reuse or open the stream for a prefix. A watch changes nothing, so failures raise Definite."""
         stream = self._streams.get(prefix)
         if stream is not None and stream.alive and stream.last == after:
@@ -138,7 +138,7 @@ class Watches(Session):
             raise Definite(REFUSED) from None
         return self._streams[prefix]
 
-    async def _open(self, prefix: str, after: int) -> Stream:
+    async def _open(self, prefix: str, after: int) -> WatchStream:
         connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)
         try:
             # A revision of 0 would mean: from now on.
@@ -146,25 +146,25 @@ class Watches(Session):
             connection.send(WATCH, {"create_request": create})
             if await connection.receive_status() != OK:
                 raise Definite(REFUSED)
-            return Stream(connection, after)
+            return WatchStream(connection, after)
         except BaseException:
             connection.close()
             raise
 
 
-def _events(message: Any) -> list[Told]:
+def _events(message: Any) -> list[WatchEvent]:
     """Parse one line of a watch stream. Raises Definite or Indefinite for errors and cancellations."""
     if not isinstance(message, dict):
         raise Indefinite(MALFORMED)
     if "error" in message:
-        raise refusal(message["error"])
-    result = wire.part(message, "result")
+        raise classify_error(message["error"])
+    result = wire.submessage(message, "result")
     if result.get("canceled"):
         raise Definite("watch-cancelled")
-    return [_event(event) for event in wire.several(result, "events")]
+    return [_event(event) for event in wire.messages(result, "events")]
 
 
-def _event(event: wire.Message) -> Told:
-    pair = wire.part(event, "kv")
+def _event(event: wire.Message) -> WatchEvent:
+    pair = wire.submessage(event, "kv")
     value = None if event.get("type") == DELETED else wire.value_of(pair)
-    return wire.whole(pair, "mod_revision"), wire.key_of(pair), value
+    return wire.integer(pair, "mod_revision"), wire.key_of(pair), value

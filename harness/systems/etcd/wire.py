@@ -23,8 +23,8 @@ def key(text: str) -> str:
     return b64encode(text.encode()).decode()
 
 
-def value(thing: Any) -> str:
-    return b64encode(msgspec.json.encode(thing)).decode()
+def value(item: Any) -> str:
+    return b64encode(msgspec.json.encode(item)).decode()
 
 
 EVERYTHING: Final[Message] = {"key": b64encode(b"\0").decode(), "range_end": b64encode(b"\0").decode()}
@@ -47,7 +47,7 @@ def value_of(pair: Mapping[str, Any]) -> Any:
         raise Indefinite(MALFORMED) from None
 
 
-def whole(message: Mapping[str, Any], name: str) -> int:
+def integer(message: Mapping[str, Any], name: str) -> int:
     """Return an integer field, or 0 if it is omitted."""
     field = message.get(name, 0)
     if isinstance(field, int) and not isinstance(field, bool):
@@ -64,23 +64,23 @@ def text(message: Mapping[str, Any], name: str) -> str:
     return field
 
 
-def part(message: Mapping[str, Any], name: str) -> Message:
+def submessage(message: Mapping[str, Any], name: str) -> Message:
     field = message.get(name)
     if not isinstance(field, dict):
         raise Indefinite(MALFORMED)
     return field
 
 
-def several(message: Mapping[str, Any], name: str) -> list[Message]:
+def messages(message: Mapping[str, Any], name: str) -> list[Message]:
     field = message.get(name, [])
     if not isinstance(field, list) or not all(isinstance(item, dict) for item in field):
         raise Indefinite(MALFORMED)
     return field
 
 
-def succeeded(answer: Mapping[str, Any]) -> bool:
-    """Whether a transaction's comparisons held."""
-    field = answer.get("succeeded", False)
+def succeeded(response: Mapping[str, Any]) -> bool:
+    """Return True if a transaction's comparisons held."""
+    field = response.get("succeeded", False)
     if not isinstance(field, bool):
         raise Indefinite(MALFORMED)
     return field
@@ -88,7 +88,7 @@ def succeeded(answer: Mapping[str, Any]) -> bool:
 
 def revision(message: Mapping[str, Any]) -> int:
     """Return the store revision from a response's header."""
-    return whole(part(message, "header"), "revision")
+    return integer(submessage(message, "header"), "revision")
 
 
 def _bytes(pair: Mapping[str, Any], name: str) -> bytes:

@@ -36,12 +36,12 @@ class NatsConnection:
         self.server_id = ""
         self.version = ""
 
-    async def greet(self, user: str) -> None:
+    async def log_in(self, user: str) -> None:
         """Log in and subscribe to the reply inbox. Raises Disconnected."""
-        handshake = await self._read_line()
-        if not handshake.startswith(b"INFO "):
+        info_line = await self._read_line()
+        if not info_line.startswith(b"INFO "):
             raise Disconnected(MALFORMED)
-        info = _decode(handshake[5:])
+        info = _decode(info_line[5:])
         self.server_id, self.version = str(info.get("server_id")), str(info.get("version"))
         self._inbox = f"_INBOX.{self.server_id}.{info.get('client_id')}"
         options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "user": user, "pass": user}
@@ -50,7 +50,7 @@ class NatsConnection:
         while await self._read_line() != b"PONG":
             pass
 
-    def ask(self, subject: str, body: bytes, headers: Mapping[str, str] | None = None) -> None:
+    def send_request(self, subject: str, body: bytes, headers: Mapping[str, str] | None = None) -> None:
         """Publish a request. Raises Disconnected only if nothing was sent."""
         self._request_id += 1
         head = b""
@@ -58,25 +58,25 @@ class NatsConnection:
             lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
             head = b"%b\r\n%b\r\n" % (HEADERS, lines.encode())
         sizes = f"{len(head)} {len(head) + len(body)}" if head else f"{len(body)}"
-        words = f"{'HPUB' if head else 'PUB'} {subject} {self._inbox}.{self._request_id} {sizes}\r\n"
-        self._connection.send(words.encode() + head + body + b"\r\n")
+        line = f"{'HPUB' if head else 'PUB'} {subject} {self._inbox}.{self._request_id} {sizes}\r\n"
+        self._connection.send(line.encode() + head + body + b"\r\n")
 
-    async def answer(self) -> Message:
+    async def receive_reply(self) -> Message:
         """Return the next reply to the last request, which may have several. Raises Disconnected."""
         while True:
-            words = (await self._read_line()).split()
-            if words and words[0] in (b"MSG", b"HMSG"):
-                message = await self._message(words)
-                if words[1].rpartition(b".")[2] == str(self._request_id).encode():
+            fields = (await self._read_line()).split()
+            if fields and fields[0] in (b"MSG", b"HMSG"):
+                message = await self._message(fields)
+                if fields[1].rpartition(b".")[2] == str(self._request_id).encode():
                     return message
-            elif words == [b"PING"]:
+            elif fields == [b"PING"]:
                 self._connection.send(b"PONG\r\n")
 
-    async def _message(self, words: list[bytes]) -> Message:
+    async def _message(self, fields: list[bytes]) -> Message:
         """Read the payload after `MSG subject sid [reply] size` or `HMSG subject sid [reply] header-size size`."""
         try:
-            size = int(words[-1])
-            head_size = int(words[-2]) if words[0] == b"HMSG" else 0
+            size = int(fields[-1])
+            head_size = int(fields[-2]) if fields[0] == b"HMSG" else 0
         except (ValueError, IndexError):
             raise Disconnected(MALFORMED) from None
         content = await self._read_exactly(size + 2)
@@ -105,7 +105,7 @@ async def dial(world: World, host: str, port: int, user: str, *, timeout_s: floa
     """Connect and log in. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = NatsConnection(await world.connect(host, port, timeout_s=timeout_s))
     with handshake(connection):
-        await connection.greet(user)
+        await connection.log_in(user)
     return connection
 
 

@@ -1,10 +1,9 @@
 """Classify JetStream's errors as definite or indeterminate.
 
-The leader of a stream checks a message before it proposes it (checkMsgHeadersPreClusteredProposal in
-server/jetstream_batching.go, processClusteredInboundMsg in server/jetstream_cluster.go), and every replica checks it
-again when it applies the entry (processJetStreamMsg in server/stream.go). Errors from the first are definite. Those
-from the second are too if all replicas must come to the same answer; but one whose disk or limits are exhausted has not
-stored what the others have. An error that is in no table is not definite.
+A stream's leader checks a message before proposing it (checkMsgHeadersPreClusteredProposal in
+server/jetstream_batching.go, processClusteredInboundMsg in server/jetstream_cluster.go), and those errors are definite.
+Each replica checks it again when applying it (processJetStreamMsg in server/stream.go). Those errors are definite only
+if all replicas must agree, which is not so for an exhausted disk or limit. Unlisted errors are indeterminate.
 """
 
 from __future__ import annotations
@@ -21,19 +20,19 @@ NO_RESPONDERS: Final = "no-responders"
 """The server dropped the message for lack of a subscriber (status 503), for example during an election."""
 CONFLICT: Final = "conflict"
 
-SAID_NO: Final = {
+REJECTED: Final = {
     10071: CONFLICT,  # wrong last sequence: {seq}
     10164: CONFLICT,  # wrong last sequence
     10158: "duplicate-under-way",  # duplicate message id is in process
 }
 """Error codes that mean the stream rejected the message and will not store it."""
-NOT_TAKEN: Final = {
+NOT_PROPOSED: Final = {
     10008: "jetstream-unavailable",
     10054: "message-too-large",
     10060: "another-stream",
     10109: "sealed",
 }
-MAY_HAVE_HAPPENED: Final = {
+INDETERMINATE: Final = {
     10023: "insufficient-resources",  # returned before proposing, and also by a replica that applies
     10077: "store-failed",
 }
@@ -47,17 +46,17 @@ class ApiError(msgspec.Struct, frozen=True):
     description: str = ""
 
 
-def refusal(error: ApiError) -> Definite | Indefinite:
+def classify_error(error: ApiError) -> Definite | Indefinite:
     """Convert a JetStream API error into an exception."""
     number = error.err_code
-    if number in SAID_NO:
-        return Refused(SAID_NO[number])
-    if number in NOT_TAKEN:
-        return Definite(NOT_TAKEN[number])
-    return Indefinite(MAY_HAVE_HAPPENED.get(number, f"unknown-error: {number} {error.description}"))
+    if number in REJECTED:
+        return Refused(REJECTED[number])
+    if number in NOT_PROPOSED:
+        return Definite(NOT_PROPOSED[number])
+    return Indefinite(INDETERMINATE.get(number, f"unknown-error: {number} {error.description}"))
 
 
-def decoded(body: bytes, type_: Any) -> Any:
+def decode(body: bytes, type_: Any) -> Any:
     """Parse a JSON body. Raises Indefinite if it is malformed."""
     try:
         return msgspec.json.decode(body, type=type_)

@@ -12,7 +12,7 @@ from struct import Struct
 from typing import Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.server import do
+from raftstorm.harness.shell.server import run_checked
 
 RECORD_HEADER: Final = Struct("<IQqH")
 """A record starts with its length, sequence number, timestamp and subject length."""
@@ -25,7 +25,7 @@ DELETED: Final = 0b11 << 62
 
 async def read_messages(node: Node, directory: str) -> dict[int, str]:
     """Return the messages in a stream's block directory, by sequence number. Raises ControlError."""
-    names = (await do(node, "list the stream's files", f"ls {shlex.quote(directory)}")).split()
+    names = (await run_checked(node, "list the stream's files", f"ls {shlex.quote(directory)}")).split()
     numbers = sorted(int(name.removesuffix(".blk")) for name in names if name.endswith(".blk"))
     return parse_blocks([await node.control.read_file(f"{directory}/{number}.blk") for number in numbers])
 

@@ -20,7 +20,7 @@ from raftstorm.harness.request_guard import RequestGuard
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.nats import errors
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
-from raftstorm.harness.systems.nats.errors import ApiError, decoded, refusal
+from raftstorm.harness.systems.nats.errors import ApiError, classify_error, decode
 from raftstorm.harness.world import World
 
 T = TypeVar("T")
@@ -29,12 +29,11 @@ STREAM: Final = "raftstorm"
 USER: Final = "client"
 LINEARIZABLE: Final = "linearizable"
 STALE: Final = "stale"
-REMEMBERED_NS: Final = 3_600 * 10**9
-"""The stream's deduplication window."""
-CREATE_AGAIN_S: Final = 0.2
+DUPLICATE_WINDOW_NS: Final = 3_600 * 10**9
+CREATE_RETRY_INTERVAL_S: Final = 0.2
 END_OF_BATCH: Final = 204
 NOT_FOUND: Final = 404
-AT_ONCE: Final = 500
+BATCH_SIZE: Final = 500
 """The batch size of stale reads. Servers before 2.11 return one message per request."""
 
 
@@ -43,17 +42,17 @@ class Acknowledgement(msgspec.Struct, frozen=True):
     error: ApiError | None = None
 
 
-class Stored(msgspec.Struct, frozen=True):
+class StoredMessage(msgspec.Struct, frozen=True):
     seq: int
     data: str = ""
 
 
-class Found(msgspec.Struct, frozen=True):
-    message: Stored | None = None
+class GetResponse(msgspec.Struct, frozen=True):
+    message: StoredMessage | None = None
     error: ApiError | None = None
 
 
-class Created(msgspec.Struct, frozen=True):
+class StreamInfo(msgspec.Struct, frozen=True):
     config: dict[str, Any] | None = None
     error: ApiError | None = None
 
@@ -110,11 +109,11 @@ class NatsSession:
     async def _publish(self, subject: str, message: Any, headers: Mapping[str, str]) -> int:
         """Publish a message and return its sequence number. Raises Definite or Indefinite."""
         connection = await self._connected()
-        connection.ask(subject, msgspec.json.encode(message), headers)
+        connection.send_request(subject, msgspec.json.encode(message), headers)
         self._guard.sent = True
-        response = decoded(_require_responder(await connection.answer()).body, Acknowledgement)
+        response = decode(_require_responder(await connection.receive_reply()).body, Acknowledgement)
         if response.error is not None:
-            raise refusal(response.error)
+            raise classify_error(response.error)
         return int(response.seq)
 
     async def _last(self, subject: str, mode: str) -> tuple[int, Any]:
@@ -130,7 +129,7 @@ class NatsSession:
         while True:
             after = {"seq": found[-1][0] + 1 if found else 1, "next_by_subj": subject}
             if mode == STALE:
-                more = await self._direct({**after, "batch": AT_ONCE})
+                more = await self._direct({**after, "batch": BATCH_SIZE})
             else:
                 message = await self._from_leader(after)
                 more = [] if message is None else [message]
@@ -140,23 +139,23 @@ class NatsSession:
 
     async def _from_leader(self, query: Mapping[str, Any]) -> tuple[int, Any] | None:
         connection = await self._connected()
-        connection.ask(f"$JS.API.STREAM.MSG.GET.{STREAM}", msgspec.json.encode(query))
-        response = decoded(_require_responder(await connection.answer()).body, Found)
+        connection.send_request(f"$JS.API.STREAM.MSG.GET.{STREAM}", msgspec.json.encode(query))
+        response = decode(_require_responder(await connection.receive_reply()).body, GetResponse)
         if response.error is not None and response.error.err_code != errors.NO_SUCH_MESSAGE:
-            raise refusal(response.error)
+            raise classify_error(response.error)
         if response.error is not None:
             return None
         if response.message is None:
             raise Indefinite(errors.MALFORMED)
-        return response.message.seq, decoded(b64decode(response.message.data), Any)
+        return response.message.seq, decode(b64decode(response.message.data), Any)
 
     async def _direct(self, query: Mapping[str, Any]) -> list[tuple[int, Any]]:
         """Fetch one message, or a batch that ends with a status, from any replica."""
         connection = await self._connected()
-        connection.ask(f"$JS.API.DIRECT.GET.{STREAM}", msgspec.json.encode(query))
+        connection.send_request(f"$JS.API.DIRECT.GET.{STREAM}", msgspec.json.encode(query))
         found = []
-        while (message := _require_responder(await connection.answer())).status is None:
-            found.append((_sequence(message), decoded(message.body, Any)))
+        while (message := _require_responder(await connection.receive_reply())).status is None:
+            found.append((_sequence(message), decode(message.body, Any)))
             if "Nats-Num-Pending" not in message.headers:
                 return found
         if message.status not in (END_OF_BATCH, NOT_FOUND):
@@ -175,25 +174,26 @@ class NatsSession:
     async def _find_stream(self, connection: NatsConnection) -> None:
         """Wait for the stream, creating it if necessary. A new cluster needs a few seconds for that."""
         while True:
-            connection.ask(f"$JS.API.STREAM.INFO.{STREAM}", b"")
-            response = _parse_stream_info(await connection.answer())
+            connection.send_request(f"$JS.API.STREAM.INFO.{STREAM}", b"")
+            response = _parse_stream_info(await connection.receive_reply())
             if response.error is not None and response.error.err_code == errors.NO_SUCH_STREAM:
-                connection.ask(f"$JS.API.STREAM.CREATE.{STREAM}", msgspec.json.encode(stream(self._replicas)))
-                response = _parse_stream_info(await connection.answer())
+                connection.send_request(
+                    f"$JS.API.STREAM.CREATE.{STREAM}", msgspec.json.encode(stream_config(self._replicas))
+                )
+                response = _parse_stream_info(await connection.receive_reply())
             if response.config is not None:
                 return
-            await self._world.sleep(CREATE_AGAIN_S)
+            await self._world.sleep(CREATE_RETRY_INTERVAL_S)
 
 
-def stream(replicas: int) -> dict[str, Any]:
-    """Return the stream's configuration."""
+def stream_config(replicas: int) -> dict[str, Any]:
     return {
         "name": STREAM,
         "subjects": ["log.>", "key.>"],
         "storage": "file",
         "num_replicas": replicas,
         "allow_direct": True,
-        "duplicate_window": REMEMBERED_NS,
+        "duplicate_window": DUPLICATE_WINDOW_NS,
     }
 
 
@@ -204,10 +204,10 @@ def _require_responder(message: Message) -> Message:
     return message
 
 
-def _parse_stream_info(message: Message) -> Created:
+def _parse_stream_info(message: Message) -> StreamInfo:
     if message.status is not None:
-        return Created()
-    response: Created = decoded(message.body, Created)
+        return StreamInfo()
+    response: StreamInfo = decode(message.body, StreamInfo)
     return response
 
 

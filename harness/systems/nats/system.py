@@ -21,12 +21,12 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import PROGRAMS, start_server
 from raftstorm.harness.system import Definite, Indefinite, Program, ReplicaSummary, Status
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
-from raftstorm.harness.systems.nats.errors import decoded
+from raftstorm.harness.systems.nats.errors import decode
 from raftstorm.harness.systems.nats.message_store import read_messages
 from raftstorm.harness.systems.nats.session import LINEARIZABLE, STALE, STREAM, USER, NatsSession
 from raftstorm.harness.world import Disconnected, Unreachable, World
 
-MOST_REPLICAS: Final = 5
+MAX_REPLICAS: Final = 5
 """NATS allows at most this many replicas per stream."""
 ACCOUNT: Final = "CLIENTS"
 SYSTEM_ACCOUNT: Final = "SYS"
@@ -36,7 +36,7 @@ META: Final = "_meta_"
 """The group that all servers belong to."""
 
 
-class Group(msgspec.Struct, frozen=True):
+class RaftGroup(msgspec.Struct, frozen=True):
     """A server's view of one of its Raft groups (RAFTZ)."""
 
     state: str = ""
@@ -48,7 +48,7 @@ class Group(msgspec.Struct, frozen=True):
     peers: dict[str, dict[str, Any]] = {}
 
 
-class Members(msgspec.Struct, frozen=True):
+class ClusterInfo(msgspec.Struct, frozen=True):
     """The leader's name, which is all that servers before 2.11 report about a group."""
 
     leader: str = ""
@@ -64,7 +64,7 @@ class Stream(msgspec.Struct, frozen=True):
     name: str
     state: StreamState
     stream_raft_group: str = ""
-    cluster: Members = Members()
+    cluster: ClusterInfo = ClusterInfo()
 
 
 class Account(msgspec.Struct, frozen=True):
@@ -73,7 +73,7 @@ class Account(msgspec.Struct, frozen=True):
 
 class Server(msgspec.Struct, frozen=True):
     account_details: list[Account] = []
-    meta_cluster: Members = Members()
+    meta_cluster: ClusterInfo = ClusterInfo()
 
 
 class NatsSystem(BaseSystem):
@@ -97,12 +97,12 @@ class NatsSystem(BaseSystem):
         """The first session creates the stream with one replica per node."""
 
     def demands(self) -> Mapping[str, str]:
-        return {"nats-server (or give --server)": self.program.test}
+        return {"nats-server (or use --server)": self.program.test}
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
         self.check(options)
-        if len(nodes) > MOST_REPLICAS:
-            raise BadInput(f"A stream of NATS has at most {MOST_REPLICAS} replicas: give --nodes {MOST_REPLICAS}.")
+        if len(nodes) > MAX_REPLICAS:
+            raise BadInput(f"A NATS stream has at most {MAX_REPLICAS} replicas: use --nodes {MAX_REPLICAS}.")
         self._replicas = len(nodes)
         for node in nodes:
             if self._sync_interval is not None:
@@ -162,7 +162,9 @@ class NatsSystem(BaseSystem):
         connection.close()
         return connection.version
 
-    async def _inspect(self, world: World, node: Node, timeout_s: float) -> tuple[Group | None, Stream | None] | None:
+    async def _inspect(
+        self, world: World, node: Node, timeout_s: float
+    ) -> tuple[RaftGroup | None, Stream | None] | None:
         """Return the node's Raft group and stream, or None if it does not respond in time."""
         connection = None
         try:
@@ -176,7 +178,7 @@ class NatsSystem(BaseSystem):
                 connection.close()
 
 
-async def _query_stream(connection: NatsConnection, name: str) -> tuple[Group | None, Stream | None]:
+async def _query_stream(connection: NatsConnection, name: str) -> tuple[RaftGroup | None, Stream | None]:
     """Query the stream, then its Raft group. If entries are applied in between, the next poll differs."""
     server: Server = (
         await _monitoring_request(connection, "JSZ", {"accounts": True, "streams": True, "raft": True}, Server)
@@ -185,29 +187,29 @@ async def _query_stream(connection: NatsConnection, name: str) -> tuple[Group | 
     streams = [stream for account in server.account_details for stream in account.stream_detail]
     stream = next((stream for stream in streams if stream.name == STREAM), None)
     account, group_name = (SYSTEM_ACCOUNT, META) if stream is None else (ACCOUNT, stream.stream_raft_group)
-    response: dict[str, dict[str, Group]] | None = await _monitoring_request(
-        connection, "RAFTZ", {"account": account, "group": group_name}, dict[str, dict[str, Group]]
+    response: dict[str, dict[str, RaftGroup]] | None = await _monitoring_request(
+        connection, "RAFTZ", {"account": account, "group": group_name}, dict[str, dict[str, RaftGroup]]
     )
     if response is None:
         return _approximate_group(server.meta_cluster if stream is None else stream.cluster, stream, name), stream
     return next((by_name[group_name] for by_name in response.values() if group_name in by_name), None), stream
 
 
-def _approximate_group(members: Members, stream: Stream | None, name: str) -> Group:
+def _approximate_group(cluster: ClusterInfo, stream: Stream | None, name: str) -> RaftGroup:
     """Approximate the group for a server without RAFTZ: no term, and the stream length as the index."""
-    state = "LEADER" if members.leader == name else "FOLLOWER"
+    state = "LEADER" if cluster.leader == name else "FOLLOWER"
     last = 0 if stream is None else stream.state.last_seq
-    leader = {members.leader: {"name": members.leader}} if members.leader else {}
-    return Group(state, members.leader, name, committed=last, applied=last, peers=leader)
+    leader = {cluster.leader: {"name": cluster.leader}} if cluster.leader else {}
+    return RaftGroup(state, cluster.leader, name, committed=last, applied=last, peers=leader)
 
 
 async def _monitoring_request(connection: NatsConnection, endpoint: str, options: Mapping[str, Any], type_: Any) -> Any:
     """Send a monitoring request. Return None if the server does not support it."""
-    connection.ask(f"$SYS.REQ.SERVER.{connection.server_id}.{endpoint}", msgspec.json.encode(options))
-    message: Message = await connection.answer()
+    connection.send_request(f"$SYS.REQ.SERVER.{connection.server_id}.{endpoint}", msgspec.json.encode(options))
+    message: Message = await connection.receive_reply()
     if message.status == NO_RESPONDERS:
         return None
-    return msgspec.convert(decoded(message.body, dict[str, Any]).get("data") or {}, type_)
+    return msgspec.convert(decode(message.body, dict[str, Any]).get("data") or {}, type_)
 
 
 def _replica_state(applied: int, state: StreamState, messages: Mapping[int, str]) -> ReplicaSummary:

@@ -15,7 +15,7 @@ from pamqp.frame import FrameTypes, frame_parts, marshal, unmarshal
 from pamqp.header import ContentHeader, ProtocolHeader
 from pamqp.heartbeat import Heartbeat
 
-from raftstorm.harness.systems.rabbitmq.errors import MALFORMED, Closed, closed
+from raftstorm.harness.systems.rabbitmq.errors import MALFORMED, Closed, close_error
 from raftstorm.harness.world import Connection as Stream
 from raftstorm.harness.world import World
 from raftstorm.harness.world.handshake import handshake
@@ -26,7 +26,7 @@ USER: Final = "guest"
 """RabbitMQ's default user name, which is also its password."""
 CHANNEL: Final = 1
 PERSISTENT: Final = 2
-ABLE: Final = {"publisher_confirms": True, "basic.nack": True}
+CAPABILITIES: Final = {"publisher_confirms": True, "basic.nack": True}
 
 
 class RabbitConnection:
@@ -35,57 +35,57 @@ class RabbitConnection:
         self._received = b""
         self.version = ""
 
-    async def greet(self) -> None:
+    async def log_in(self) -> None:
         """Log in, open the channel and enable confirms. Raises Disconnected."""
         self._stream.send(ProtocolHeader().marshal())
-        started = await self.answer(Connection.Start)
+        started = await self.receive(Connection.Start)
         self.version = str((started.server_properties or {}).get("version"))
-        self._send(0, Connection.StartOk({"capabilities": ABLE}, response=f"\0{USER}\0{USER}"))
-        tuned = await self.answer(Connection.Tune)
-        # No heartbeats: a client that is given up closes its connection.
+        self._send(0, Connection.StartOk({"capabilities": CAPABILITIES}, response=f"\0{USER}\0{USER}"))
+        tuned = await self.receive(Connection.Tune)
+        # Heartbeats are unnecessary, since an abandoned client closes its connection.
         self._send(0, Connection.TuneOk(tuned.channel_max, tuned.frame_max, 0), Connection.Open())
-        await self.answer(Connection.OpenOk)
-        await self.ask(Channel.Open(), Channel.OpenOk)
-        await self.ask(Confirm.Select(), Confirm.SelectOk)
+        await self.receive(Connection.OpenOk)
+        await self.request(Channel.Open(), Channel.OpenOk)
+        await self.request(Confirm.Select(), Confirm.SelectOk)
 
     async def declare(self, queue: str, members: int) -> None:
         """Create the quorum queue unless it exists. Raises Disconnected."""
         arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": members}
-        await self.ask(Queue.Declare(queue=queue, durable=True, arguments=arguments), Queue.DeclareOk)
+        await self.request(Queue.Declare(queue=queue, durable=True, arguments=arguments), Queue.DeclareOk)
 
     async def publish(self, queue: str, body: bytes) -> type:
         """Return Basic.Ack once a majority has stored the message, or Basic.Return or Basic.Nack if it was dropped."""
-        # Without `mandatory`, RabbitMQ acknowledges what it throws away because it knows no such queue.
+        # Without `mandatory`, RabbitMQ acknowledges messages that it discards for lack of a queue.
         publish = Basic.Publish(routing_key=queue, mandatory=True)
         properties = Basic.Properties(delivery_mode=PERSISTENT)
-        self.tell(publish, ContentHeader(body_size=len(body), properties=properties), ContentBody(body))
-        answer = await self.answer(Basic.Ack, Basic.Nack, Basic.Return)
-        if isinstance(answer, Basic.Return):
+        self.send(publish, ContentHeader(body_size=len(body), properties=properties), ContentBody(body))
+        response = await self.receive(Basic.Ack, Basic.Nack, Basic.Return)
+        if isinstance(response, Basic.Return):
             await self._body()
-            await self.answer(Basic.Ack)
-        return type(answer)
+            await self.receive(Basic.Ack)
+        return type(response)
 
     async def get(self, queue: str) -> tuple[int, bytes] | None:
         """Return a delivery tag and body, or None. Unacknowledged messages are requeued when the connection closes."""
-        answer = await self.ask(Basic.Get(queue=queue), Basic.GetOk, Basic.GetEmpty)
-        return (answer.delivery_tag, await self._body()) if isinstance(answer, Basic.GetOk) else None
+        response = await self.request(Basic.Get(queue=queue), Basic.GetOk, Basic.GetEmpty)
+        return (response.delivery_tag, await self._body()) if isinstance(response, Basic.GetOk) else None
 
-    async def ask(self, question: FrameTypes, *answers: type[F]) -> F:
+    async def request(self, frame: FrameTypes, *response_types: type[F]) -> F:
         """Send a frame and return the response, which must have one of the given types."""
-        self.tell(question)
-        return await self.answer(*answers)
+        self.send(frame)
+        return await self.receive(*response_types)
 
-    def tell(self, *frames: FrameTypes) -> None:
+    def send(self, *frames: FrameTypes) -> None:
         """Send frames on the channel. Raises Disconnected only if nothing was sent."""
         self._send(CHANNEL, *frames)
 
-    async def answer(self, *types: type[F]) -> F:
+    async def receive(self, *types: type[F]) -> F:
         """Return the next frame. Raises Disconnected if it has none of the given types."""
         while isinstance(frame := await self._frame(), Heartbeat):
             pass
         if isinstance(frame, types):
             return frame
-        raise closed(frame) if isinstance(frame, Channel.Close | Connection.Close) else Closed(MALFORMED)
+        raise close_error(frame) if isinstance(frame, Channel.Close | Connection.Close) else Closed(MALFORMED)
 
     def close(self) -> None:
         self._stream.close()
@@ -94,10 +94,10 @@ class RabbitConnection:
         self._stream.send(b"".join(marshal(frame, channel) for frame in frames))
 
     async def _body(self) -> bytes:
-        size = (await self.answer(ContentHeader)).body_size
+        size = (await self.receive(ContentHeader)).body_size
         body = b""
         while len(body) < size:
-            body += (await self.answer(ContentBody)).value
+            body += (await self.receive(ContentBody)).value
         return body
 
     async def _frame(self) -> FrameTypes:
@@ -116,5 +116,5 @@ async def dial(world: World, host: str, port: int, *, timeout_s: float) -> Rabbi
     """Connect and open a channel. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     connection = RabbitConnection(await world.connect(host, port, timeout_s=timeout_s))
     with handshake(connection):
-        await connection.greet()
+        await connection.log_in()
     return connection

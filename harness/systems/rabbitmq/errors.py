@@ -19,7 +19,7 @@ from raftstorm.harness.request_guard import MALFORMED as MALFORMED
 from raftstorm.harness.request_guard import failure_reason
 from raftstorm.harness.world import Disconnected
 
-NOT_TAKEN: Final[Mapping[type, str]] = {
+DROPPED: Final[Mapping[type, str]] = {
     Basic.Return: "no-such-queue",
     Basic.Nack: "no-leader",
 }
@@ -30,7 +30,7 @@ class Closed(Disconnected):
     """The server closed the channel or connection, or sent an invalid frame. `str(error)` is the reason."""
 
 
-def closed(closing: Channel.Close | Connection.Close) -> Closed:
+def close_error(closing: Channel.Close | Connection.Close) -> Closed:
     known = CLASS_MAPPING.get(closing.reply_code)
     return Closed(str(getattr(known, "name", closing.reply_code)).lower())
 

@@ -22,7 +22,7 @@ from raftstorm.harness.world import World
 
 T = TypeVar("T")
 
-LOOK_AGAIN_S: Final = 0.05
+POLL_INTERVAL_S: Final = 0.05
 
 
 class RabbitSession:
@@ -71,7 +71,7 @@ class RabbitSession:
         if (found := await connection.get(key)) is None:
             return None
         tag, body = found
-        connection.tell(Basic.Ack(tag))
+        connection.send(Basic.Ack(tag))
         return _element(body)
 
     async def _drain(self, key: str) -> list[Any]:
@@ -82,11 +82,11 @@ class RabbitSession:
             while found := await connection.get(key):
                 tag, body = found
                 elements.append(_element(body))
-            counts = await connection.ask(Queue.Declare(queue=key, passive=True), Queue.DeclareOk)
+            counts = await connection.request(Queue.Declare(queue=key, passive=True), Queue.DeclareOk)
             if (counts.message_count, counts.consumer_count) == (0, len(elements)):
                 break
-            await self._world.sleep(LOOK_AGAIN_S)
-        connection.tell(Basic.Ack(tag, multiple=True))
+            await self._world.sleep(POLL_INTERVAL_S)
+        connection.send(Basic.Ack(tag, multiple=True))
         return [element for element in elements if element is not None]
 
     async def _with_queue(self, key: str) -> RabbitConnection:
@@ -102,8 +102,8 @@ class RabbitSession:
 async def _put(connection: RabbitConnection, key: str, element: Any) -> None:
     """Publish an element. Raises Definite if it was dropped, or Disconnected."""
     response = await connection.publish(key, msgspec.json.encode(element))
-    if response in errors.NOT_TAKEN:
-        raise Definite(errors.NOT_TAKEN[response])
+    if response in errors.DROPPED:
+        raise Definite(errors.DROPPED[response])
 
 
 def _element(body: bytes) -> Any:

@@ -34,7 +34,7 @@ end.
 """This expression fails while the server is starting or has paused itself."""
 
 
-class Told(NamedTuple):
+class QueueStatus(NamedTuple):
     """A node's view of the status queue. Until that exists, `applied` is the number of running nodes."""
 
     role: str
@@ -48,16 +48,16 @@ def erlang_name(node: Node) -> str:
     return f"{node.name}@{node.peer_address.rpartition(':')[0]}"
 
 
-async def ask_status(node: Node, timeout_s: float) -> Told | None:
+async def query_status(node: Node, timeout_s: float) -> QueueStatus | None:
     """Return the node's status, or None if it is not serving or does not respond in time."""
     call = ["erl_call", "-name", erlang_name(node), "-c", COOKIE, "-e"]
     command = f"timeout -s KILL {timeout_s:g} {shlex.join(call)}"
     try:
-        finished = await node.control.run(command, input=EXPRESSION.encode(), timeout_s=timeout_s + 5)
+        result = await node.control.run(command, input=EXPRESSION.encode(), timeout_s=timeout_s + 5)
     except ControlError:
         return None
-    match = re.search(r'"(\S+) (\d+) (\d+) (\S+)"', finished.stdout)
+    match = re.search(r'"(\S+) (\d+) (\d+) (\S+)"', result.stdout)
     if match is None:
         return None
     role, term, applied, leader = match.groups()
-    return Told(role, int(term), int(applied), None if leader == "none" else leader.partition("@")[0])
+    return QueueStatus(role, int(term), int(applied), None if leader == "none" else leader.partition("@")[0])

@@ -11,7 +11,7 @@ from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.system import Status
 from raftstorm.harness.systems.rabbitmq.connection import dial
 from raftstorm.harness.systems.rabbitmq.session import RabbitSession
-from raftstorm.harness.systems.rabbitmq.status import COOKIE, JOINING, QUEUE, ask_status, erlang_name
+from raftstorm.harness.systems.rabbitmq.status import COOKIE, JOINING, QUEUE, erlang_name, query_status
 from raftstorm.harness.world import Disconnected, Unreachable, World
 
 SERVER: Final = "/usr/lib/rabbitmq/bin/rabbitmq-server"
@@ -25,7 +25,7 @@ class RabbitSystem(BaseSystem):
     at_least_once: Final = True
     starts_within_s: Final = 90.0
     """A server needs about six CPU-seconds to start."""
-    lacks: Mapping[str, str] = {"clocks": "RabbitMQ does not say what time its servers have"}
+    lacks: Mapping[str, str] = {"clocks": "RabbitMQ does not report its servers' time"}
 
     def __init__(self) -> None:
         self._members = 1
@@ -48,7 +48,7 @@ class RabbitSystem(BaseSystem):
         return RabbitSession(world, node, timeout_s=timeout_s, session=session, members=self._members)
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        status = await ask_status(node, timeout_s)
+        status = await query_status(node, timeout_s)
         if status is None:
             return None
         if status.role == JOINING:
@@ -106,12 +106,12 @@ def environment(node: Node) -> dict[str, str]:
     return {
         "RABBITMQ_CONFIG_FILE": config_path(node),
         "RABBITMQ_MNESIA_BASE": f"{layout.data}/rabbitmq",
-        "RABBITMQ_LOG_BASE": layout.logs,  # for upgrades alone; all else is printed
+        "RABBITMQ_LOG_BASE": layout.logs,  # only for upgrade logs; the rest goes to stdout
         "RABBITMQ_NODENAME": erlang_name(node),
         "RABBITMQ_USE_LONGNAME": "true",
         "RABBITMQ_ERLANG_COOKIE": COOKIE,
         "RABBITMQ_DIST_PORT": str(layout.peer_port),
-        "RUNNING_UNDER_SYSTEMD": "true",  # else the script that starts the server stays, and waits for it
+        "RUNNING_UNDER_SYSTEMD": "true",  # makes the start script exec the server instead of waiting for it
         "LD_PRELOAD": "",  # libfaketime only slows the server down, since clock faults are unsupported
     }
 

@@ -15,16 +15,16 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.systems.raft.connection import RaftConnection, dial
-from raftstorm.harness.systems.raft.errors import NO_HELLO, REFUSED, TIMEOUT, refusal
+from raftstorm.harness.systems.raft.errors import NO_HELLO, REFUSED, TIMEOUT, classify_error
 from raftstorm.harness.systems.raft.operations import RaftOperations
 from raftstorm.harness.world import Disconnected, Unreachable, World
 from raftstorm.harness.world.sync import Lock
 
-OUTSIDE: Final = 3
+ANONYMOUS_ONE_IN: Final = 3
 """One in this many clients sends commands without ids, which exposes nodes that resend commands themselves."""
 
 
-class RaftKeyValue(RaftOperations):
+class RaftSession(RaftOperations):
     """A session. Calls may overlap, but commands should not, since a node only remembers a session's last one."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
@@ -35,7 +35,7 @@ class RaftKeyValue(RaftOperations):
         self._connection: RaftConnection | None = None
         self._connect_lock = Lock(world)
         self._sequence = 0
-        self._has_numbers = crc32(session.encode()) % OUTSIDE != 0
+        self._uses_command_ids = crc32(session.encode()) % ANONYMOUS_ONE_IN != 0
         self._opened: int | None = None
         """The log index in the session's first hello. It lets nodes distinguish a new session from one that they have
         forgotten."""
@@ -44,9 +44,9 @@ class RaftKeyValue(RaftOperations):
 
     async def status(self) -> dict[str, Any]:
         """Return the node's raw status response."""
-        return await self.ask({"op": "status"})
+        return await self.request({"op": "status"})
 
-    async def ask(self, request: Mapping[str, Any]) -> dict[str, Any]:
+    async def request(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Send a request outside the session and return the raw response. Raises Definite or Indefinite."""
         return await self._call(request)
 
@@ -61,8 +61,8 @@ class RaftKeyValue(RaftOperations):
             raise Definite(NO_HELLO) from None
         return self._next_in_session() if session is None else CommandId(session, 1, self._newest)
 
-    def numbered(self, number: CommandId) -> Numbered:
-        return Numbered(self, number)
+    def numbered(self, number: CommandId) -> NumberedCommand:
+        return NumberedCommand(self, number)
 
     def close(self) -> None:
         if self._connection is not None:
@@ -82,8 +82,10 @@ class RaftKeyValue(RaftOperations):
         try:
             async with self._world.timeout(self._timeout_s):
                 connection = await self._connected()
-                numbered = in_session and self._has_numbers
-                pending = connection.ask({**request, **_fields(self._next_in_session())} if numbered else request)
+                numbered = in_session and self._uses_command_ids
+                pending = connection.send_request(
+                    {**request, **_fields(self._next_in_session())} if numbered else request
+                )
                 sent = True
                 response = await pending
         except Unreachable:
@@ -94,7 +96,7 @@ class RaftKeyValue(RaftOperations):
         except Disconnected as error:
             raise (Indefinite(str(error)) if sent else Definite(REFUSED)) from None
         if response.get("ok") is not True:
-            raise refusal(response)
+            raise classify_error(response)
         index = response.get("index")
         if isinstance(index, int) and index > self._newest:
             self._newest = index
@@ -111,16 +113,18 @@ class RaftKeyValue(RaftOperations):
             return self._connection
 
     def _next_in_session(self) -> CommandId:
-        """Every command has its own number, even after one that failed: if a node were wrong about a definite failure,
-        reusing the number would return the other command's result."""
+        """Allocate a new id even after a failure.
+
+        If a node were wrong about a definite failure, a reused id would return the other command's result.
+        """
         self._sequence += 1
         return CommandId(self.session, self._sequence, self._opened)
 
 
-class Numbered(RaftOperations):
+class NumberedCommand(RaftOperations):
     """A session's command with a fixed number. It may be sent more than once, through any node's session."""
 
-    def __init__(self, session: RaftKeyValue, number: CommandId) -> None:
+    def __init__(self, session: RaftSession, number: CommandId) -> None:
         self._session = session
         self._number = number
 

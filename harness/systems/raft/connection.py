@@ -32,7 +32,7 @@ class RaftConnection:
         self._last_id = 0
         world.spawn(self._listen(), name="connection")
 
-    def ask(self, request: Mapping[str, Any]) -> Future[dict[str, Any]]:
+    def send_request(self, request: Mapping[str, Any]) -> Future[dict[str, Any]]:
         """Send a request and return a future for its response. Raises Disconnected only if nothing was sent."""
         self._last_id += 1
         self._connection.send(_encode({"id": self._last_id, **request}) + b"\n")

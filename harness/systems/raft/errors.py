@@ -15,7 +15,7 @@ from raftstorm.harness.request_guard import TIMEOUT as TIMEOUT
 from raftstorm.harness.system import Definite, Indefinite, Refused
 
 BAD_REQUEST: Final = "bad-request"
-"""The node does not know this request, or finds it malformed."""
+"""The request is unknown or malformed."""
 
 MAY_BE_DEFINITE: Final = {
     BAD_REQUEST: True,
@@ -42,15 +42,15 @@ MAY_BE_DEFINITE: Final = {
 """Whether the node may mark each error as definite. For `unavailable` and `leader-changed` that depends on the request.
 """
 
-STATE_SAYS_NO: Final = frozenset({"wrong-type", "out-of-range", "held", "not-held", "condition-failed"})
+REJECTED_BY_STATE: Final = frozenset({"wrong-type", "out-of-range", "held", "not-held", "condition-failed"})
 """Errors from commands that were committed but changed nothing."""
 
 
-def refusal(answer: dict[str, Any]) -> Definite | Indefinite:
+def classify_error(response: dict[str, Any]) -> Definite | Indefinite:
     """Convert an error response into an exception."""
-    error = answer.get("error")
+    error = response.get("error")
     if not isinstance(error, str):
         return Indefinite(MALFORMED)
-    if answer.get("definite") is not True or not MAY_BE_DEFINITE.get(error, False):
+    if response.get("definite") is not True or not MAY_BE_DEFINITE.get(error, False):
         return Indefinite(error)
-    return Refused(error) if error in STATE_SAYS_NO else Definite(error)
+    return Refused(error) if error in REJECTED_BY_STATE else Definite(error)

@@ -8,13 +8,13 @@ from typing import Any, Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence
 from raftstorm.harness.system import Definite, Indefinite
-from raftstorm.harness.systems.raft.client import RaftKeyValue
+from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world import World
 
-ASK_S: Final = 1.0
+REQUEST_TIMEOUT_S: Final = 1.0
 """The timeout of one request. A change takes a few round trips, and returning nodes must catch up first."""
-PATIENCE_S: Final = 4.0
-ASK_AGAIN_S: Final = 0.1
+CHANGE_TIMEOUT_S: Final = 4.0
+POLL_INTERVAL_S: Final = 0.1
 
 
 class RaftMembership:
@@ -29,16 +29,16 @@ class RaftMembership:
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         self._removed[fault] = tuple(names)
-        if not self.wanted():
+        if not self.desired_members():
             return Evidence(effective=False, reason="no member would be left")
         return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:
         self._removed.pop(fault, None)
-        return await self._reconcile() if self.wanted() else Evidence(effective=True)
+        return await self._reconcile() if self.desired_members() else Evidence(effective=True)
 
     async def transfer(self, to: str) -> Evidence:
-        deadline_ns = self._world.now() + int(PATIENCE_S * 1e9)
+        deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         errors: dict[str, str] = {}
         while self._world.now() < deadline_ns:
             for node in await self._leaders():
@@ -46,7 +46,7 @@ class RaftMembership:
                 if response is not None and response.get("leader") == to:
                     return Evidence(effective=True, details={"leader": to, "term": response.get("term")})
                 errors[node.name] = error or f"{response}"
-            await self._world.sleep(ASK_AGAIN_S)
+            await self._world.sleep(POLL_INTERVAL_S)
         return Evidence(effective=False, details=errors, reason=f"nobody handed over to {to}: {errors}")
 
     async def verify_healed(self) -> Evidence:
@@ -57,7 +57,7 @@ class RaftMembership:
 
     async def settle(self, gone: Collection[str], lost: Collection[str]) -> Evidence:
         """Wait until all surviving nodes know that the removal of `gone` is committed, so none counts their votes."""
-        deadline_ns = self._world.now() + int(PATIENCE_S * 1e9)
+        deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         committed: int | None = None
         while True:
             statuses = await self.statuses()
@@ -71,35 +71,34 @@ class RaftMembership:
             }
             unconfirmed = [node.name for node in self._nodes if node.name not in lost and node.name not in confirmed]
             if not unconfirmed:
-                return Evidence(effective=True, details={"members": self.wanted()})
+                return Evidence(effective=True, details={"members": self.desired_members()})
             if self._world.now() >= deadline_ns:
-                trouble = f"{', '.join(unconfirmed)} may still count {', '.join(sorted(gone))} as members"
-                return Evidence(effective=False, reason=trouble)
-            await self._world.sleep(ASK_AGAIN_S)
+                reason = f"{', '.join(unconfirmed)} may still count {', '.join(sorted(gone))} as members"
+                return Evidence(effective=False, reason=reason)
+            await self._world.sleep(POLL_INTERVAL_S)
 
-    def wanted(self) -> list[str]:
-        """The nodes that should be members."""
-        out = {name for names in self._removed.values() for name in names}
-        return [node.name for node in self._nodes if node.name not in out]
+    def desired_members(self) -> list[str]:
+        removed = {name for names in self._removed.values() for name in names}
+        return [node.name for node in self._nodes if node.name not in removed]
 
     async def _reconcile(self) -> Evidence:
         """Request the desired members until they are in effect, despite lost responses and concurrent changes."""
-        deadline_ns = self._world.now() + int(PATIENCE_S * 1e9)
+        deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         errors: dict[str, str] = {}
         while True:
-            wanted = self.wanted()
+            desired = self.desired_members()
             members = await self._members()
-            if members == wanted:
+            if members == desired:
                 return Evidence(effective=True, details={"members": members})
             if self._world.now() >= deadline_ns:
-                trouble = f"the members are {members}, not {wanted}: {errors}"
-                return Evidence(effective=False, details={"members": members, "errors": errors}, reason=trouble)
+                reason = f"the members are {members}, not {desired}: {errors}"
+                return Evidence(effective=False, details={"members": members, "errors": errors}, reason=reason)
             for node in await self._leaders():
-                response, error = await self._request(node, {"op": "reconfigure", "voters": wanted})
+                response, error = await self._request(node, {"op": "reconfigure", "voters": desired})
                 if response is not None:
                     break
                 errors[node.name] = error
-            await self._world.sleep(ASK_AGAIN_S)
+            await self._world.sleep(POLL_INTERVAL_S)
 
     async def _members(self) -> list[str] | None:
         """Return the voters according to the newest leader, or None during a change."""
@@ -107,9 +106,8 @@ class RaftMembership:
         return None if newest is None or newest.get("outgoing") else list(newest.get("voters", ()))
 
     def leader(self, statuses: Mapping[str, Mapping[str, Any]]) -> Mapping[str, Any] | None:
-        """The status of the leader in the highest term, among the nodes that should be members. A leader of an older
-        term does not know yet that it no longer leads."""
-        newest = max((term_of(statuses[name]) for name in self.wanted() if name in statuses), default=0)
+        """Return the status of the leader, unless a desired member has seen a later term."""
+        newest = max((term_of(statuses[name]) for name in self.desired_members() if name in statuses), default=0)
         leading = [status for status in statuses.values() if status.get("role") == "leader"]
         return next((status for status in leading if term_of(status) >= newest), None)
 
@@ -128,9 +126,9 @@ class RaftMembership:
 
     async def _request(self, node: Node, request: Mapping[str, Any]) -> tuple[Mapping[str, Any] | None, str]:
         """Return the response, or None and the error."""
-        client = RaftKeyValue(self._world, node, timeout_s=ASK_S, session="")
+        client = RaftSession(self._world, node, timeout_s=REQUEST_TIMEOUT_S, session="")
         try:
-            return await client.ask(request), ""
+            return await client.request(request), ""
         except (Definite, Indefinite) as error:
             return None, str(error)
         finally:

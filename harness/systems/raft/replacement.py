@@ -18,14 +18,14 @@ from typing import Any, Final, Protocol
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import IN_FORCE, Evidence, Processes
-from raftstorm.harness.systems.raft.membership import ASK_AGAIN_S, PATIENCE_S, RaftMembership, term_of
+from raftstorm.harness.systems.raft.membership import CHANGE_TIMEOUT_S, POLL_INTERVAL_S, RaftMembership, term_of
 from raftstorm.harness.world import World
 
 UNSEEN_TERMS: Final = 1
 """The number of elections that may have started between the last status poll and the kill."""
 
 
-class Wiping(Protocol):
+class NodeWiper(Protocol):
     async def wipe(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
         """Delete the node's data and make it a non-voter. The result's `left` lists remaining files."""
 
@@ -41,7 +41,7 @@ class RaftReplacements:
     """Implements `Replacements`. `membership` is shared with membership faults."""
 
     def __init__(
-        self, world: World, nodes: Sequence[Node], system: Wiping, processes: Processes, membership: RaftMembership
+        self, world: World, nodes: Sequence[Node], system: NodeWiper, processes: Processes, membership: RaftMembership
     ) -> None:
         self._world = world
         self._nodes = nodes
@@ -50,18 +50,18 @@ class RaftReplacements:
         self._membership = membership
         self._lost: dict[str, _Loss] = {}
         self._unwiped: set[str] = set()
-        """Lost nodes that may still have data, some or all of them."""
+        """Lost nodes that may still have some of their data."""
 
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
         lost = {name for loss in self._lost.values() for name in loss.names} | set(names)
         if 2 * len(lost) >= len(self._nodes):
             return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} together are not a minority")
         term = await self._highest_term()
-        began = self._world.now()
+        start_ns = self._world.now()
         killed = await self._processes.kill(names)
         if not killed.effective:
             return killed
-        after = {IN_FORCE: round((self._world.now() - began) / 1e9, 3)}  # from then on they are out of the cluster
+        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}  # the nodes are unavailable from here on
         removed = await self._membership.remove(fault, names)
         if not removed.effective:
             return removed
@@ -81,8 +81,8 @@ class RaftReplacements:
         if not started.effective:
             return started
         loss = self._lost.get(fault)
-        if loss is not None and (trouble := await self._reach_term(loss.term + 1)):
-            return Evidence(effective=False, details=started.details, reason=trouble)
+        if loss is not None and (error := await self._reach_term(loss.term + 1)):
+            return Evidence(effective=False, details=started.details, reason=error)
         restored = await self._membership.restore(fault)
         if restored.effective:
             self._lost.pop(fault, None)
@@ -106,18 +106,18 @@ class RaftReplacements:
 
     async def _reach_term(self, term: int) -> str:
         """Transfer leadership until the leader has at least this term. Return an error message, or ""."""
-        deadline_ns = self._world.now() + int(PATIENCE_S * 1e9)
+        deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)
         while self._world.now() < deadline_ns:
             statuses = await self._membership.statuses()
             leader = self._membership.leader(statuses)
             if leader is not None and term_of(leader) >= term:
                 return ""
             successors = [
-                name for name in self._membership.wanted() if name in statuses and statuses[name] is not leader
+                name for name in self._membership.desired_members() if name in statuses and statuses[name] is not leader
             ]
             if leader is not None and successors:
                 await self._membership.transfer(max(successors, key=lambda name: int(statuses[name]["applied"])))
-            await self._world.sleep(ASK_AGAIN_S)
+            await self._world.sleep(POLL_INTERVAL_S)
         return f"nobody leads in term {term} or a later one"
 
     async def _highest_term(self) -> int:

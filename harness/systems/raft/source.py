@@ -14,13 +14,13 @@ from raftstorm.harness.system import Bug
 _BUGS: Final = "bugs.py"
 
 
-def bugs_of(root: Path) -> dict[str, Bug]:
+def read_bugs(root: Path) -> dict[str, Bug]:
     """Return the deliberate bugs of the node in this directory, by name. Raises BadInput."""
     path = root / _BUGS
     if not path.is_file():
         return {}
     try:
-        # Runs the file by itself, as a module that is forgotten afterwards.
+        # run_path leaves nothing in sys.modules.
         catalogue = runpy.run_path(str(path), run_name="raftstorm_bugs")["BUGS"]
         return {str(name): _bug(str(name), bug) for name, bug in catalogue.items()}
     except Exception as error:

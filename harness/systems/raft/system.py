@@ -18,13 +18,13 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.bundle import node_files, pack, shipped_source
 from raftstorm.harness.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins import unknown
-from raftstorm.harness.shell.server import do, log_path, remove_data, server_pid, start_server
+from raftstorm.harness.shell.server import log_path, remove_data, run_checked, server_pid, start_server
 from raftstorm.harness.system import Bug, Definite, Indefinite, ReplicaSummary, Status
-from raftstorm.harness.systems.raft.client import RaftKeyValue
+from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.systems.raft.errors import BAD_REQUEST
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
-from raftstorm.harness.systems.raft.source import bugs_of
+from raftstorm.harness.systems.raft.source import read_bugs
 from raftstorm.harness.world import World
 
 CONFIG: Final = "node.json"
@@ -73,7 +73,7 @@ class RaftSystem:
         root = _root(options)
         node_files(root)
         bug = options.get("bug")
-        known = bugs_of(root)
+        known = read_bugs(root)
         if bug is not None and bug not in known:
             raise unknown("bug", bug, sorted(known))
 
@@ -88,10 +88,10 @@ class RaftSystem:
             layout = node.layout
             files = {f"{layout.code}/{PACKAGE}/{path}": data for path, data in code.items()}
             files[config_path(node)] = msgspec.json.encode(configuration(node, nodes, options))
-            # Compiled files must go with the old sources: their times would not show that these have changed.
+            # Remove the old .pyc files too, because the archive's fixed timestamps would not invalidate them.
             clear = f"rm -rf {shlex.quote(f'{layout.code}/{PACKAGE}')} && " if changed else ""
             archive = pack({path.lstrip("/"): data for path, data in files.items()})
-            await do(node, "install the node", f"{clear}tar -x -C /", archive)
+            await run_checked(node, "install the node", f"{clear}tar -x -C /", archive)
 
     async def start(self, node: Node) -> int:
         command = [node.layout.python, "-m", "node_image.runtime", "--config", config_path(node)]
@@ -100,8 +100,8 @@ class RaftSystem:
     async def pid(self, node: Node) -> int | None:
         return await server_pid(node)
 
-    def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> RaftKeyValue:
-        return RaftKeyValue(world, node, timeout_s=timeout_s, session=session)
+    def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> RaftSession:
+        return RaftSession(world, node, timeout_s=timeout_s, session=session)
 
     def membership(self, world: World, nodes: Sequence[Node]) -> RaftMembership:
         return RaftMembership(world, nodes)
@@ -113,8 +113,10 @@ class RaftSystem:
         return RaftReplacements(world, nodes, self, processes, membership)
 
     async def wipe(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Any]:
-        """Deletes everything on the node's disk, and makes its server a non-voter on its next start. Returns how many
-        files there were, and which are left. Raises ControlError."""
+        """Delete the node's data and make it a non-voter.
+
+        Return the number of files that it had, and any that remain.
+        """
         config = msgspec.json.decode(await node.control.read_file(config_path(node)), type=dict[str, Any])
         config["voters"] = [other.name for other in nodes if other.name != node.name]
         await node.control.write_file(config_path(node), msgspec.json.encode(config))
@@ -122,7 +124,7 @@ class RaftSystem:
 
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         """Query the status over a new connection, which also proves that the node accepts clients."""
-        client = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
+        client = RaftSession(world, node, timeout_s=timeout_s, session="")
         try:
             response = await client.status()
             return msgspec.convert({**response, "id": response.get("node")}, Status)
@@ -133,9 +135,9 @@ class RaftSystem:
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         """Return digests of the node's state. They are empty for older nodes that do not support the request."""
-        client = RaftKeyValue(world, node, timeout_s=timeout_s, session="")
+        client = RaftSession(world, node, timeout_s=timeout_s, session="")
         try:
-            digests = msgspec.convert(await client.ask({"op": "state"}), Digests)
+            digests = msgspec.convert(await client.request({"op": "state"}), Digests)
             return {"the log": ReplicaSummary(digests.index, dict(digests.digests))}
         except Definite as error:
             return {} if str(error) == BAD_REQUEST else None
@@ -148,11 +150,11 @@ class RaftSystem:
         return {"node.log": log_path(node), "trace.jsonl": trace_path(node)}
 
     def bugs(self, options: Mapping[str, Any]) -> Mapping[str, Bug]:
-        return bugs_of(_root(options))
+        return read_bugs(_root(options))
 
 
 def configuration(node: Node, nodes: Sequence[Node], options: Mapping[str, Any]) -> dict[str, Any]:
-    """The configuration that the node's process reads (node_image/runtime/config.py)."""
+    """Return the node's configuration (node_image/runtime/config.py)."""
     layout = node.layout
     return {
         "node": node.name,

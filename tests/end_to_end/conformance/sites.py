@@ -33,7 +33,7 @@ from raftstorm.harness.cluster.hosts.cluster import HostsCluster
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
 from raftstorm.harness.cluster.local import faulty_disk, run_directories
 from raftstorm.harness.cluster.local.cluster import LocalCluster
-from raftstorm.harness.cluster.local.run_processes import marked
+from raftstorm.harness.cluster.local.run_processes import run_processes
 from raftstorm.harness.nemesis.fault import ClusterView, Injection
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Capabilities, Evidence
@@ -86,7 +86,7 @@ class Site:
 
     @property
     def view(self) -> ClusterView:
-        leader, membership = self.monitor.leader(), self.able.membership
+        leader, membership = self.monitor.leader(), self.capabilities.membership
         leavers_end = membership is not None and membership.leavers_end
         leads = None if leader is None else leader.id
         deposed = next(name for name in self.names if name != leads)
@@ -107,15 +107,15 @@ class Site:
         return finished.stdout
 
     async def begin_and_end(self, injection: Injection) -> tuple[Evidence, Evidence]:
-        begun = await injection.begin(FAULT, self.able)
-        ended = await injection.end(FAULT, self.able)
+        begun = await injection.begin(FAULT, self.capabilities)
+        ended = await injection.end(FAULT, self.capabilities)
         return proven(begun), proven(ended)
 
     async def sustain(self, injection: Injection) -> None:
         """For a moment, where it is to be."""
         if (sustain := getattr(injection, "sustain", None)) is not None:
             stop = self.world.future()
-            going_on = self.world.spawn(sustain(FAULT, self.able, self.world, stop), name="sustain")
+            going_on = self.world.spawn(sustain(FAULT, self.capabilities, self.world, stop), name="sustain")
             await self.world.sleep(SUSTAINED_S)
             stop.set_result(None)
             await going_on
@@ -146,7 +146,7 @@ class Site:
 
     async def verify(self) -> None:
         """That nothing is left of any fault, once servers that were started have come to themselves."""
-        for offered in vars(self.able).values():
+        for offered in vars(self.capabilities).values():
             if offered is not None:
                 await until_healed(self.world, offered)
 
@@ -177,7 +177,7 @@ def denied(evidence: Evidence) -> str:
 def on_docker(check: Check, system: str = "raft") -> None:
     name = f"test-conformance-{uuid4().hex[:8]}"
     image = ensure(lambda text: None, packages=plugins.load("system", system).packages)
-    cluster = DockerCluster(name, NAMES, image=image, frail_disks=not fuse.is_missing())
+    cluster = DockerCluster(name, NAMES, image=image, faulty_disks=not fuse.is_missing())
     asyncio.run(_check(_on_processes(cluster, system), check))
     with closing(connect()) as client:
         of_the_run = {"label": f"{RUN_LABEL}={name}"}
@@ -205,15 +205,17 @@ def on_one_local(
     system: str = "raft",
     *,
     names: Sequence[str] = NAMES,
-    frail_disks: bool = True,
+    faulty_disks: bool = True,
 ) -> Iterator[Callable[[Check], None]]:
-    """`frail_disks`: those that can lose power and fail, where there can be any."""
+    """`faulty_disks`: those that can lose power and fail, where there can be any."""
     name = f"test-conformance-{uuid4().hex[:8]}"
-    with on_one(LocalCluster(name, names, frail_disks=frail_disks and not faulty_disk.why_not()), config, system) as do:
+    with on_one(
+        LocalCluster(name, names, faulty_disks=faulty_disks and not faulty_disk.unavailable_reason()), config, system
+    ) as do:
         yield do
     folder = run_directories.base() / name
     assert not folder.exists()
-    assert list(marked(str(folder))) == []
+    assert list(run_processes(str(folder))) == []
 
 
 def on_local(check: Check, system: str = "raft") -> None:
@@ -247,7 +249,7 @@ async def _on_processes(
         await system.install(cluster.nodes, {"config": dict(config)})
         await asyncio.gather(*(system.start(node) for node in cluster.nodes))
         world = RealWorld(SEED)
-        able = cluster.able(world, system).without(unsupported_capabilities(system))
+        able = cluster.capabilities(world, system).without(unsupported_capabilities(system))
         async with _led(world, cluster.nodes, system, able) as site:
             yield site
     finally:

@@ -47,7 +47,7 @@ MARKS = {
 def kinds_of(place: str) -> dict[str, FaultKind]:
     kinds = restrict_variants(
         load_kinds(plugins.names("fault")),
-        limited_variants(place, frail_disks=place == "docker" or not faulty_disk.why_not()),
+        limited_variants(place, faulty_disks=place == "docker" or not faulty_disk.unavailable_reason()),
     )
     return {name: kind for name, kind in kinds.items() if kind.needs in available_capabilities(place)}
 
@@ -109,7 +109,7 @@ def test_places_are_those_of_the_command() -> None:
 @pytest.fixture(scope="module")
 def on_local_nodes() -> Iterator[Callable[[Check], None]]:
     """One cluster: to bring it up takes longer than most checks. Of five nodes, as most runs have."""
-    with on_one_local(frail_disks=False) as do:
+    with on_one_local(faulty_disks=False) as do:
         yield do
 
 

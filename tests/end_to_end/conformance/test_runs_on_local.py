@@ -20,7 +20,7 @@ import pytest
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import decode
 from raftstorm.harness.cluster.local import run_directories
-from raftstorm.harness.cluster.local.run_processes import marked
+from raftstorm.harness.cluster.local.run_processes import run_processes
 from tests.command import command
 from tests.harness.whole_runs import ROOT, finish, lines, run, start, wait
 
@@ -101,7 +101,7 @@ def test_without_an_engine_a_run_works_all_the_same_and_removes_what_a_killed_on
     assert recorded["options"]["cluster"] == "local"
     assert recorded["engine"].startswith("local processes, Linux")
     assert "trouble" not in recorded
-    assert machine.left() == list(marked(str(folder))) == []
+    assert machine.left() == list(run_processes(str(folder))) == []
 
 
 STORY = """
@@ -172,7 +172,7 @@ def test_a_cluster_that_is_kept_goes_on_until_it_is_cleaned_away(kept: Kept) -> 
     wait(lambda: any(written(port) for port in ports.values()), "a write")
     code, out, err = machine.run("clean")
     assert (code, "removed 1 local clusters: kept" in out) == (0, True), err
-    assert machine.left() == list(marked(str(folder))) == []
+    assert machine.left() == list(run_processes(str(folder))) == []
 
 
 def written(port: int) -> bool:

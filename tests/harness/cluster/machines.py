@@ -14,8 +14,8 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
-from raftstorm.harness.on_nodes.packets.link_model import Channel
-from raftstorm.harness.on_nodes.packets.nfqueue import NUMBER
+from raftstorm.harness.on_nodes.packets.link_model import LinkModel
+from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER
 from raftstorm.harness.on_nodes.packets.pings import LARGE_BYTES, SMALL_BYTES, Train
 from raftstorm.harness.system import Bug, Status
 from raftstorm.harness.world import World
@@ -41,7 +41,7 @@ class Machine:
     counts: dict[tuple[str, str], int] = field(default_factory=dict)
     queues: dict[str, list[str]] = field(default_factory=dict)
     """Chain -> addresses whose packets it queues for the agent."""
-    agent: dict[str, Channel] | None = None
+    agent: dict[str, LinkModel] | None = None
     """What it does to the packets of which address. None: none runs."""
     checksum_errors: int = 7
     pid: int | None = 100
@@ -112,7 +112,7 @@ class Machine:
             asked = json.loads(words[words.index("measure") + 1])["links"]
             return json.dumps({address: self.site.pinged(self, address, both) for address, both in asked.items()})
         self._requeue(command)
-        return f"{self._hinder(json.loads(words[words.index('hinder') + 1])['ways'])}\n{self._queue_listing()}"
+        return f"{self._impair(json.loads(words[words.index('impair') + 1])['impairments'])}\n{self._queue_listing()}"
 
     def _requeue(self, command: str) -> None:
         if removed := re.search(r"-D PREROUTING -j (\S+)", command):
@@ -121,9 +121,9 @@ class Machine:
         elif added := re.search(r"^:(\S+)", command, re.M):
             self.queues[added[1]] = re.findall(r"-s (\S+) -j NFQUEUE", command)
 
-    def _hinder(self, ways: Mapping[str, Any]) -> str:
+    def _impair(self, ways: Mapping[str, Any]) -> str:
         before = self.agent or {}
-        now = {address: before.get(address, Channel(self.site.rng)) for address in ways}
+        now = {address: before.get(address, LinkModel(self.site.rng)) for address in ways}
         for address, fields in ways.items():
             now[address].impairment = Impairment(**fields)
         self.agent = now or None
@@ -133,7 +133,7 @@ class Machine:
 
     def _queue_listing(self) -> str:
         chains = "".join(f"-A PREROUTING -j {chain}\n" for chain in self.queues)
-        return chains + ("" if self.agent is None else f" {NUMBER}  1  0 2 65531  0  0  0  1\n")
+        return chains + ("" if self.agent is None else f" {DEFAULT_QUEUE_NUMBER}  1  0 2 65531  0  0  0  1\n")
 
     def _restore(self, table: str, command: str) -> str:
         (chain,) = re.findall(r"^:(\S+)", table, re.M)
@@ -175,7 +175,7 @@ class Machine:
         channel = self.agent.get(source.address) if self.agent is not None and queued else None
         if channel is None:
             return [now_ns]
-        copies = channel.fate(size, now_ns)
+        copies = channel.deliveries(size, now_ns)
         self.checksum_errors += sum(copy.corrupt for copy in copies)
         return [copy.due_ns for copy in copies if copy.due_ns is not None and not copy.corrupt]
 
@@ -225,7 +225,7 @@ class Site:
             times = target.arrivals(source, size, sent_ns) if reached else []
             answers += [(answered_ns, number) for answered_ns in times]
         for answered_ns, number in sorted(answers):
-            train.answer(number, answered_ns / 1e9 + self.pinging_s)
+            train.record_reply(number, answered_ns / 1e9 + self.pinging_s)
         return train.as_dict(self.pings_ns / 1e9 + 10)
 
     def _dialled(self, source: Machine, target: Machine) -> str:

@@ -10,7 +10,7 @@ import docker.errors
 import pytest
 
 from raftstorm.harness.cluster import cleanup
-from raftstorm.harness.cluster.cleanup import Cleaned, clean
+from raftstorm.harness.cluster.cleanup import CleanupResult, clean
 from raftstorm.harness.cluster.docker.engine import KEEP_LABEL, OWNER_LABEL, RUN_LABEL
 from raftstorm.harness.cluster.docker.image import default_tag
 
@@ -116,5 +116,5 @@ def test_old_images_are_removed_on_request(engine: FakeEngine) -> None:
 
 
 def test_result_is_truthy_if_anything_was_removed() -> None:
-    assert not Cleaned(in_use=["running"])
-    assert Cleaned(volumes=["v"])
+    assert not CleanupResult(in_use=["running"])
+    assert CleanupResult(volumes=["v"])

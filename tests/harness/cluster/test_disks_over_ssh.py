@@ -115,7 +115,7 @@ class FrailSite(Site):
 
 
 def do(site: Site, work: Callable[[Capabilities], Coroutine[Any, Any, T]]) -> T:
-    return site.world.run(work(capabilities(site.world, site.nodes, site, frail_disks=True)))
+    return site.world.run(work(capabilities(site.world, site.nodes, site, faulty_disks=True)))
 
 
 def power(offered: Capabilities) -> Power:
@@ -163,7 +163,7 @@ def test_torn_write_needs_a_sync() -> None:
     site = FrailSite()
     site["n2"].in_time = False
     cut = do(site, lambda offered: power(offered).cut(["n2"], torn=True))
-    assert cut.reason == "n2: the server has synced nothing that could be torn for 3 s"
+    assert cut.reason == "n2: the server did not sync anything that could be torn within 3 s"
     worked(do(site, lambda offered: power(offered).restore(["n2"])))
 
 
@@ -200,7 +200,7 @@ def test_disk_that_keeps_working_is_reported(failure: DiskFailure) -> None:
     site["n2"].deaf_disk = True
     told = do(site, lambda offered: disks(offered).fail(["n2"], failure))
     assert not told.effective
-    assert "n2: a process met ok at a" in str(told.reason)
+    assert "n2: the probe's " in str(told.reason)
 
 
 def test_a_slow_disk() -> None:
@@ -271,7 +271,7 @@ def test_targeted_corruption_needs_file_patterns(
 ) -> None:
     monkeypatch.delattr(FrailSite, "files")
     trouble = do(FrailSite(), lambda offered: disks(offered).corrupt(["n5"], Corruption.BIT_FLIP, FileKind.LOG)).reason
-    assert trouble == "fake does not say which of its files hold its log"
+    assert trouble == "fake does not declare which files hold its log"
 
 
 def test_unresponsive_disk_is_a_harness_error() -> None:

@@ -11,7 +11,7 @@ import docker
 import pytest
 
 from raftstorm.harness.cluster import cleanup
-from raftstorm.harness.cluster.cleanup import Cleaned, clean_crashed
+from raftstorm.harness.cluster.cleanup import CleanupResult, clean_crashed
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.engine import RUN_LABEL, connect
 from raftstorm.harness.cluster.docker.image import require
@@ -150,7 +150,7 @@ def test_next_run_removes_a_dead_harness_cluster(
 ) -> None:
     """Other tests' clusters are there too, all of them alive: they stay."""
 
-    def clean(chosen: cleanup.Chosen) -> Cleaned:
+    def clean(chosen: cleanup.LabelFilter) -> CleanupResult:
         return cleanup.remove(client, chosen, run=name)
 
     async def main() -> None:

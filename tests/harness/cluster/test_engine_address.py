@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from raftstorm.harness.cluster.docker import address
-from raftstorm.harness.cluster.docker.address import EngineAddress, Tls, find, is_here
+from raftstorm.harness.cluster.docker.address import EngineAddress, Tls, find_engine, is_local
 from raftstorm.harness.cluster.docker.engine import connect
 from raftstorm.harness.errors import CannotRun
 
@@ -70,16 +70,16 @@ def use(home: Path, text: str) -> None:
 def test_precedence_matches_the_docker_command(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("used", "wanted"):
         context(home, name, {"Host": f"unix:///{name}.sock"})
-    assert find() == EngineAddress(f"unix://{home}/docker.sock")
+    assert find_engine() == EngineAddress(f"unix://{home}/docker.sock")
     use(home, '{"currentContext": "used"}')
-    assert find() == EngineAddress("unix:///used.sock", "the context 'used' (`docker context use`)")
+    assert find_engine() == EngineAddress("unix:///used.sock", "the context 'used' (`docker context use`)")
     monkeypatch.setenv("DOCKER_CONTEXT", "wanted")
-    assert find() == EngineAddress("unix:///wanted.sock", "the context 'wanted' (DOCKER_CONTEXT)")
+    assert find_engine() == EngineAddress("unix:///wanted.sock", "the context 'wanted' (DOCKER_CONTEXT)")
     monkeypatch.setenv("DOCKER_CONTEXT", "default")
-    assert find() == EngineAddress(f"unix://{home}/docker.sock")
+    assert find_engine() == EngineAddress(f"unix://{home}/docker.sock")
     monkeypatch.setenv("DOCKER_HOST", "tcp://docker:2375")
-    assert find() == EngineAddress("tcp://docker:2375", "DOCKER_HOST")
-    assert not is_here()
+    assert find_engine() == EngineAddress("tcp://docker:2375", "DOCKER_HOST")
+    assert not is_local()
 
 
 @pytest.mark.skipif(shutil.which("docker") is None, reason="there is no docker command to compare with")
@@ -87,33 +87,35 @@ def test_a_context_that_the_docker_command_has_made(home: Path) -> None:
     make = ["docker", "context", "create", "rootless", "--docker", "host=unix:///run/user/1/docker.sock"]
     subprocess.run(make, check=True, capture_output=True, env=dict(os.environ))
     subprocess.run(["docker", "context", "use", "rootless"], check=True, capture_output=True, env=dict(os.environ))
-    assert find() == EngineAddress("unix:///run/user/1/docker.sock", "the context 'rootless' (`docker context use`)")
+    assert find_engine() == EngineAddress(
+        "unix:///run/user/1/docker.sock", "the context 'rootless' (`docker context use`)"
+    )
 
 
 def test_certificates(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = context(home, "safe", {"Host": "tcp://a:2376", "SkipTLSVerify": False}, "ca.pem", "cert.pem", "key.pem")
     monkeypatch.setenv("DOCKER_CONTEXT", "safe")
-    assert find().tls == Tls(files / "ca.pem", files / "cert.pem", files / "key.pem", verify=True)
+    assert find_engine().tls == Tls(files / "ca.pem", files / "cert.pem", files / "key.pem", verify=True)
     context(home, "careless", {"Host": "tcp://a:2376", "SkipTLSVerify": True})
     monkeypatch.setenv("DOCKER_CONTEXT", "careless")
-    assert find().tls == Tls(None, None, None, verify=False)
+    assert find_engine().tls == Tls(None, None, None, verify=False)
     monkeypatch.setenv("DOCKER_HOST", "tcp://docker:2376")
     monkeypatch.setenv("DOCKER_CERT_PATH", str(files))
     monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
-    assert find().tls == Tls(files / "ca.pem", files / "cert.pem", files / "key.pem", verify=True)
+    assert find_engine().tls == Tls(files / "ca.pem", files / "cert.pem", files / "key.pem", verify=True)
 
 
 def test_first_responding_socket_is_the_default(home: Path, answers: Callable[[Path], str]) -> None:
     """Docker without root, Podman without root, Podman: each is only found while none before it answers."""
     for path in ("podman.sock", "run/podman/podman.sock", "run/docker.sock", "docker.sock"):
         url = answers(home / path)
-        assert find() == EngineAddress(url)
+        assert find_engine() == EngineAddress(url)
 
 
 @pytest.mark.parametrize("text", ["{", "[]", '{"currentContext": 3}', "{}"])
 def test_empty_configuration(home: Path, text: str) -> None:
     use(home, text)
-    assert find() == EngineAddress(f"unix://{home}/docker.sock")
+    assert find_engine() == EngineAddress(f"unix://{home}/docker.sock")
 
 
 @pytest.mark.parametrize("endpoints", ["{", "[]", "{}", '{"Endpoints": {"docker": []}}', '{"Endpoints": {}}', None])
@@ -126,4 +128,4 @@ def test_a_context_that_names_no_engine(home: Path, endpoints: str | None) -> No
         CannotRun, match=r"`docker context use` selects the docker context 'gone', .*: `docker context ls`"
     ):
         connect()
-    assert not is_here()
+    assert not is_local()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from raftstorm.harness import plugins
 from raftstorm.harness.node.capabilities import Corruption, FileKind
-from raftstorm.harness.shell.corruption import ANY, SyncedFile, choose_damage, patterns, too_many
+from raftstorm.harness.shell.corruption import ANY, SyncedFile, choose_damage, file_patterns, majority_error
 
 RAFT = plugins.load("system", "raft")
 FILES = [
@@ -33,19 +33,19 @@ files_there = st.dictionaries(PATHS, st.tuples(st.integers(1, 40), st.integers(0
 def test_the_end_of_the_last_file_is_spared(
     files: list[SyncedFile], harm: Corruption, stored: FileKind | None, seed: int
 ) -> None:
-    wound = choose_damage(files, harm, Random(seed), patterns(RAFT, stored))
+    wound = choose_damage(files, harm, Random(seed), file_patterns(RAFT, stored))
     if wound is None:
         return
     [file] = [file for file in files if file.path == wound.path]
     assert 0 <= wound.byte < (file.settled if file == max(files) else file.size)
     assert (wound.bit is None) == (harm is Corruption.TRUNCATION)
-    assert any(fnmatchcase(file.path, pattern) for pattern in patterns(RAFT, stored))
+    assert any(fnmatchcase(file.path, pattern) for pattern in file_patterns(RAFT, stored))
     assert harm is Corruption.BIT_FLIP or file != max(files)
 
 
 @pytest.mark.parametrize("harm", Corruption)
 def test_a_snapshot_is_hit_as_often_as_the_log(harm: Corruption) -> None:
-    drawn = (choose_damage(FILES, harm, Random(seed), patterns(RAFT, None)) for seed in SEEDS)
+    drawn = (choose_damage(FILES, harm, Random(seed), file_patterns(RAFT, None)) for seed in SEEDS)
     hits = Counter(wound.path for wound in drawn if wound)
     assert hits.keys() == {"snapshot", "wal-2", "wal-3"} | ({"wal-4"} if harm is Corruption.BIT_FLIP else set())
     assert 110 < hits["snapshot"] < 190
@@ -53,7 +53,7 @@ def test_a_snapshot_is_hit_as_often_as_the_log(harm: Corruption) -> None:
 
 @pytest.mark.parametrize(("stored", "paths"), [(FileKind.LOG, {"wal-2", "wal-3"}), (FileKind.SNAPSHOT, {"snapshot"})])
 def test_file_kind_can_be_targeted(stored: FileKind, paths: set[str]) -> None:
-    drawn = (choose_damage(FILES, Corruption.TRUNCATION, Random(seed), patterns(RAFT, stored)) for seed in SEEDS)
+    drawn = (choose_damage(FILES, Corruption.TRUNCATION, Random(seed), file_patterns(RAFT, stored)) for seed in SEEDS)
     assert {wound.path for wound in drawn if wound} == paths
 
 
@@ -67,15 +67,15 @@ def test_file_kind_can_be_targeted(stored: FileKind, paths: set[str]) -> None:
 )
 def test_no_matching_file(stored: FileKind | None, files: list[SyncedFile]) -> None:
     for harm in Corruption:
-        assert choose_damage(files, harm, Random(1), patterns(RAFT, stored)) is None
+        assert choose_damage(files, harm, Random(1), file_patterns(RAFT, stored)) is None
 
 
 def test_system_without_file_patterns() -> None:
     etcd = plugins.load("system", "etcd")
-    assert patterns(etcd, None) == ANY
-    assert not patterns(etcd, FileKind.LOG)
+    assert file_patterns(etcd, None) == ANY
+    assert not file_patterns(etcd, FileKind.LOG)
 
 
 def test_majority_stays_intact() -> None:
-    assert too_many({"n2", "n1"}, range(5)) is None
-    assert str(too_many({"n2", "n1"}, range(4))).startswith("n1, n2 would be damaged together")
+    assert majority_error({"n2", "n1"}, range(5)) is None
+    assert str(majority_error({"n2", "n1"}, range(4))).startswith("n1, n2 would be damaged together")

@@ -7,7 +7,13 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from raftstorm.harness.cluster.docker.limits import HEADROOM_BYTES, ContainerLimits, Group, parsed, why_none
+from raftstorm.harness.cluster.docker.limits import (
+    HEADROOM_BYTES,
+    CgroupStats,
+    ContainerLimits,
+    parse_cgroup,
+    unsupported_reason,
+)
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.node.capabilities import Evidence
@@ -140,7 +146,7 @@ def verify(limits: ContainerLimits) -> Awaitable[Evidence]:
     [
         (
             "5000 12 25276510208 40000000 3 24684092\n",
-            Group(
+            CgroupStats(
                 quota_us=5000,
                 throttled=12,
                 limit_bytes=25276510208,
@@ -151,15 +157,15 @@ def verify(limits: ContainerLimits) -> Awaitable[Evidence]:
         ),
         (
             "max 0 max 1 0 1000\n",
-            Group(
+            CgroupStats(
                 quota_us=None, throttled=0, limit_bytes=1_024_000, used_bytes=1, oom_kills=0, machine_bytes=1_024_000
             ),
         ),
     ],
 )
-def test_cgroup_parsing(printed: str, group: Group) -> None:
+def test_cgroup_parsing(printed: str, group: CgroupStats) -> None:
     """Of the first and of the second version."""
-    assert parsed(printed) == group
+    assert parse_cgroup(printed) == group
     assert not group.memory_limited
 
 
@@ -192,9 +198,9 @@ def test_memory_limit_is_verified_by_an_oom_kill(outlives: bool) -> None:
 @pytest.mark.parametrize(
     ("wrong", "acts", "trouble"),
     [
-        ({"idle": True}, [starve], "has not used up its share of 0.05 of a processor"),
+        ({"idle": True}, [starve], "did not exhaust its share of 0.05 of a CPU"),
         ({"refusing": True}, [starve], "no such container"),
-        ({"roomy": True}, [exhaust], "process 100 is in state S though all memory was taken"),
+        ({"roomy": True}, [exhaust], "process 100 is in state S although memory is exhausted"),
         ({"server": False}, [exhaust], "no server process is running"),
         ({"clinging": True}, [starve, feed], "still has only 5000 us of each 100000"),
         ({"clinging": True}, [exhaust, relieve], "memory is still limited to"),
@@ -217,4 +223,4 @@ def test_unverified_limits_are_ineffective(wrong: dict[str, bool], acts: list[Ac
 )
 def test_engines_that_cannot_limit(engine: dict[str, object], can: bool) -> None:
     """As Docker and Podman say it, with root and without."""
-    assert (why_none(engine) == "") is can
+    assert (unsupported_reason(engine) == "") is can

@@ -11,7 +11,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.node.capabilities import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.firewall import drop_counts, our_chains
+from raftstorm.harness.shell.firewall import drop_counts, parse_chain_names
 from tests.harness.cluster.machines import Site
 
 T = TypeVar("T")
@@ -143,7 +143,7 @@ def test_partial_cut_can_be_healed() -> None:
     ],
 )
 def test_foreign_chains_are_ignored(rules: str, chains: list[str]) -> None:
-    assert our_chains(rules) == chains
+    assert parse_chain_names(rules) == chains
 
 
 def test_drop_counters() -> None:
@@ -202,7 +202,7 @@ def test_a_server_that_ends_at_once_is_not_restarted() -> None:
     site["n1"].pid = None
     site.refuses_to_start = True
     restarted = do(site, lambda offered: processes(offered).restart(["n1"]))
-    assert troubled(restarted, "n1: the server process 200 ended by itself; its log says why")
+    assert troubled(restarted, "n1: the server process 200 exited unexpectedly; see its log")
 
 
 @pytest.mark.parametrize("starved_s", [0.0, 15.0])
@@ -214,7 +214,7 @@ def test_cpu_starvation_extends_the_start_deadline(starved_s: float) -> None:
     if starved_s:
         assert restarted.effective, restarted.reason
     else:
-        assert troubled(restarted, "n1: process 200 has not answered for 10 s")
+        assert troubled(restarted, "n1: process 200 has not responded for 10 s")
 
 
 # Clocks

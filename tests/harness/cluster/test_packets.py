@@ -106,12 +106,12 @@ def test_fault_is_removed_even_if_healing_is_unverified() -> None:
     async def work(packets: Packets) -> None:
         proven(await packets.impair("f1", [THERE], HINDRANCES["loss"]))
         site.pinging_s = 0.05
-        assert "n1->n2 is not as before" in trouble(await packets.heal("f1"))
+        assert "n1->n2 is still impaired" in trouble(await packets.heal("f1"))
         proven(await packets.impair("f2", [THERE], HINDRANCES["duplicate"]))
         assert site["n2"].agent is not None
         assert [channel.impairment for channel in site["n2"].agent.values()] == [HINDRANCES["duplicate"]]
         proven(await packets.heal("f1"))
-        assert "n1->n2 is not as before" in trouble(await packets.heal("f2"))
+        assert "n1->n2 is still impaired" in trouble(await packets.heal("f2"))
         site.pinging_s = 0.0001
         assert proven(await packets.heal("f2"))["links"]["n1->n2"]["shown"]
         proven(await packets.verify_healed())
@@ -220,7 +220,7 @@ def test_clogged_links_are_not_measured() -> None:
         proven(await packets.impair("f2", [THERE], HINDRANCES["clogged"]))
         begun = await packets.impair("f3", [THERE, Link("n1", "n3")], HINDRANCES["corrupt"])
         assert proven(begun)["clogged"] == ["n1->n2"]
-        assert "something else cuts or clogs all" in trouble(await packets.impair("f4", [THERE], HINDRANCES["loss"]))
+        assert "other faults cut or clog all" in trouble(await packets.impair("f4", [THERE], HINDRANCES["loss"]))
         for fault in ("f2", "f4", "f1", "f3"):
             proven(await packets.heal(fault))
         proven(await packets.verify_healed())
@@ -238,7 +238,7 @@ def test_cut_links_are_not_mistaken_for_lossy() -> None:
         await offered.network.cut("f1", [THERE])
         begun = await offered.packets.impair("f2", [THERE, Link("n1", "n3")], HINDRANCES["loss"])
         assert proven(begun)["cut"] == ["n1->n2"]
-        assert "something else cuts or clogs all" in trouble(
+        assert "other faults cut or clog all" in trouble(
             await offered.packets.impair("f3", [THERE], HINDRANCES["duplicate"])
         )
         for fault in ("f2", "f3"):
@@ -274,7 +274,7 @@ def test_chains_of_other_runs_are_ignored() -> None:
     """And ports that are spared are left alone before anything is queued."""
     site = Site()
     site.machines["n2"].queues["raftstorm-f1"] = ["10.0.0.9"]
-    queueing = Queueing({node.name: node for node in site.nodes}, chains=Letters(spared=[22, 8000]))
+    queueing = Queueing({node.name: node for node in site.nodes}, chains=Letters(exempt_ports=[22, 8000]))
     packets = ShellPackets(site.world, site.nodes, queueing)
 
     async def main() -> None:
@@ -291,7 +291,7 @@ def test_chains_of_other_runs_are_ignored() -> None:
 
 
 def test_spared_ports_pass_before_anything_is_queued() -> None:
-    rules = queue_rules("raftstorm-f1", ["10.0.0.2"], 7, spared=[22, 8000]).splitlines()
+    rules = queue_rules("raftstorm-f1", ["10.0.0.2"], 7, exempt_ports=[22, 8000]).splitlines()
     queued = next(number for number, rule in enumerate(rules) if "NFQUEUE" in rule)
     for port in (22, 8000):
         for end in ("sport", "dport"):

@@ -24,7 +24,7 @@ from raftstorm.harness.cluster.local.cluster import LocalCluster
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Link, Network
 from raftstorm.harness.node.layout import IMAGE, DeclaredPorts
-from raftstorm.harness.shell.execution import script
+from raftstorm.harness.shell.execution import python_command
 from raftstorm.harness.world.real import RealWorld
 from tests.harness.whole_runs import run
 from tests.hosts import hosts
@@ -52,7 +52,7 @@ listener.bind(("127.0.0.1", 0)){DETACH}signal.pause()"""
 
 
 async def python(node: Node, source: str, *arguments: object) -> str:
-    return (await node.control.run(script(node, source, *map(str, arguments)))).stdout.strip()
+    return (await node.control.run(python_command(node, source, *map(str, arguments)))).stdout.strip()
 
 
 def on(cluster: Cluster, *checks: Callable[[Node, Node, Network], Awaitable[None]]) -> None:
@@ -60,7 +60,7 @@ def on(cluster: Cluster, *checks: Callable[[Node, Node, Network], Awaitable[None
         await cluster.up()
         try:
             system: Any = object()
-            network = cluster.able(RealWorld(1), system).network
+            network = cluster.capabilities(RealWorld(1), system).network
             assert network is not None
             for check in checks:
                 await check(*cluster.nodes, network)

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from raftstorm.harness.shell.probe import _SCRIPT
-from raftstorm.harness.shell.probe_ports import USUAL
+from raftstorm.harness.shell.probe_ports import DEFAULT_PROBE_PORTS
 
 HOST = "127.0.0.1"
 
@@ -20,6 +20,6 @@ def test_outcomes(seconds: str) -> None:
     with socket.create_server((HOST, 0)) as server, socket.socket() as closed:
         closed.bind((HOST, 0))
         there, gone = (f"{name},{HOST},{line.getsockname()[1]}" for name, line in (("n1", server), ("n2", closed)))
-        words = [sys.executable, "-S", "-E", "-c", _SCRIPT, seconds, *map(str, USUAL), there, gone]
+        words = [sys.executable, "-S", "-E", "-c", _SCRIPT, seconds, *map(str, DEFAULT_PROBE_PORTS), there, gone]
         done = subprocess.run(words, capture_output=True, text=True, check=True)
     assert sorted(done.stdout.splitlines()) == ["n1 open", "n2 refused"]

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from raftstorm.harness.shell.firewall import queue_rules
-from raftstorm.harness.shell.probe_ports import USUAL, free_ports
+from raftstorm.harness.shell.probe_ports import DEFAULT_PROBE_PORTS, free_ports
 
 
 @pytest.mark.parametrize(
     ("given_out", "used", "ports"),
     [
-        ([(32768, 60999)], [22, 7000, 8000], USUAL),
+        ([(32768, 60999)], [22, 7000, 8000], DEFAULT_PROBE_PORTS),
         ([(32768, 60999)], [61440], (28672, 4096)),
         ([(15000, 65000)], [22, 7000, 8000], (8192, 4096)),
         ([(10000, 65535)], [22, 7000, 8000], (4096, 2048)),

@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.harness.cluster.docker import published_ports
 from raftstorm.harness.cluster.docker.engine import ssh_host
-from raftstorm.harness.cluster.docker.published_ports import LOOPBACK, published_at
+from raftstorm.harness.cluster.docker.published_ports import LOOPBACK, publish_address
 from raftstorm.harness.errors import CannotRun
 
 OURS, OTHER = "a" * 64, "b" * 64
@@ -39,7 +39,7 @@ def where(monkeypatch: pytest.MonkeyPatch, folder: Path, mounts: str, containers
     monkeypatch.setattr(published_ports, "_MOUNTS", folder / "mountinfo")
     monkeypatch.setenv("DOCKER_HOST", "unix:///var/run/docker.sock")
     client: Any = SimpleNamespace(api=SimpleNamespace(inspect_container=inspect))
-    return published_at(client)
+    return publish_address(client)
 
 
 @pytest.mark.parametrize(

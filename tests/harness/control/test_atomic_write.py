@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.control.atomic_write import receiving
+from raftstorm.harness.control.atomic_write import atomic_write_command
 
 
 @pytest.mark.parametrize(("arrives", "there"), [(b"new!", b"new!"), (b"new", b"old"), (b"", b"old")])
@@ -15,6 +15,6 @@ def test_partial_upload_is_discarded(tmp_path: Path, arrives: bytes, there: byte
     """As it is when the harness is killed while it sends: nobody is left who could tell."""
     file = tmp_path / "a file's name"
     file.write_bytes(b"old")
-    done = subprocess.run(["sh", "-c", receiving(str(file), len(b"new!"), mode=0o600)], input=arrives)
+    done = subprocess.run(["sh", "-c", atomic_write_command(str(file), len(b"new!"), mode=0o600)], input=arrives)
     assert (done.returncode == 0) == (there == b"new!")
     assert file.read_bytes() == there

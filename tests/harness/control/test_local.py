@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.cluster.local.run_processes import marked
+from raftstorm.harness.cluster.local.run_processes import run_processes
 from raftstorm.harness.control.local import LocalControl
 from raftstorm.harness.errors import ControlError
 
@@ -26,13 +26,11 @@ def test_commands() -> None:
 
 def test_timed_out_command_is_reported_and_killed() -> None:
     async def hangs() -> None:
-        with pytest.raises(
-            ControlError, match=r"Node n1 could not be controlled: `sleep 60.*` did not end within 0.2 s"
-        ):
+        with pytest.raises(ControlError, match=r"Node n1 could not be controlled: `sleep 60.*` timed out after 0.2 s"):
             await CONTROL.run("sleep 60 & sleep 60", timeout_s=0.2)
 
     asyncio.run(hangs())
-    assert list(marked("/nowhere/of/the/test")) == []
+    assert list(run_processes("/nowhere/of/the/test")) == []
 
 
 def test_files(tmp_path: Path) -> None:

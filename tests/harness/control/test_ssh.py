@@ -87,9 +87,9 @@ async def many_at_once(control: SshControl) -> None:
 
 async def time_limits(control: SshControl) -> None:
     began = time.monotonic()
-    with pytest.raises(ControlError, match=r"n1 .*`sleep 60` did not end within 0\.2 s"):
+    with pytest.raises(ControlError, match=r"n1 .*`sleep 60` timed out after 0\.2 s"):
         await control.run("sleep 60", timeout_s=0.2)
-    with pytest.raises(ControlError, match="did not end within"):
+    with pytest.raises(ControlError, match="timed out after"):
         await control.run("sleep 60 < /dev/null", input=b"x" * 50_000_000, timeout_s=0.2)
     assert time.monotonic() - began < 30
     assert (await control.run("echo fine")).stdout == "fine\n"

@@ -22,7 +22,7 @@ def test_timeout_before_the_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as daemon:
         end = Endpoint("n1", *daemon.getsockname(), (generate(),), (generate(),))
         with pytest.raises(TimeoutError):
-            ssh_login.dial(end, time.monotonic() + 0.2)
+            ssh_login.connect_and_log_in(end, time.monotonic() + 0.2)
         daemon.settimeout(30)
         accepted, _ = daemon.accept()
         with accepted:
@@ -50,7 +50,7 @@ def test_close_while_connecting(monkeypatch: pytest.MonkeyPatch) -> None:
         with pytest.raises(ControlError, match="the connection is closed"):
             await running
 
-    monkeypatch.setattr(ssh, "dial", dialled)
+    monkeypatch.setattr(ssh, "connect_and_log_in", dialled)
     asyncio.run(main())
     transport.close.assert_called()
     transport.open_session.assert_not_called()

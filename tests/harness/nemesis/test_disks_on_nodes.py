@@ -28,12 +28,12 @@ from raftstorm.harness.nemesis.replace import FAULT as REPLACE
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.node.capabilities import Corruption, DiskFailure, FileKind
 from raftstorm.harness.run.config.backends import available_capabilities
-from raftstorm.harness.shell.disks import POWER_ON, ask
+from raftstorm.harness.shell.disks import POWER_ON, request_disk
 from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, proven
 
-WHY_NOT = faulty_disk.why_not()
+WHY_NOT = faulty_disk.unavailable_reason()
 here = pytest.mark.skipif(WHY_NOT is not None, reason=f"no disks that can fail: {WHY_NOT}")
 
 CORRUPT, DISK_FAILED = "cannot start from corrupt data", "disk failure, exiting"
@@ -142,7 +142,7 @@ async def slow(site: Site) -> None:
     assert begun["probe"]["sync_s"] >= 0.3
     node = site.node(name)
     async with asyncio.timeout(30):
-        while (await ask(node, {"do": "status"}))[0]["syncs"] < 2:  # noqa: ASYNC110
+        while (await request_disk(node, {"do": "status"}))[0]["syncs"] < 2:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
     ended = proven(await damage.end(FAULT, site.able)).details[name]
     assert ended["slowest_sync_s"] >= 0.3, "the server's own"
@@ -212,7 +212,7 @@ async def exit_code(site: Site, name: str) -> int:
 @pytest.mark.docker
 def test_in_containers(node_image: str) -> None:
     name = f"test-disks-{uuid4().hex[:8]}"
-    with on_one(DockerCluster(name, THREE, image=node_image, frail_disks=True), SMALL_FILES) as do:
+    with on_one(DockerCluster(name, THREE, image=node_image, faulty_disks=True), SMALL_FILES) as do:
         do(a_few)
 
 
@@ -234,9 +234,7 @@ async def the_disk_itself_is_gone(site: Site) -> None:
     assert site.able.disks is not None
     assert site.able.power is not None
     for doing in (site.able.disks.verify_healed(), site.able.power.restore(["n1"])):
-        with pytest.raises(
-            ControlError, match=r"ode n1 could not be controlled: the (disk does not answer|server of its)"
-        ):
+        with pytest.raises(ControlError, match=r"ode n1 could not be controlled: (the disk does not|its FUSE disk)"):
             await doing
 
 
@@ -275,7 +273,7 @@ async def torn_log(site: Site) -> tuple[str, dict[str, Any]]:
             outage = Outage((name,), torn=True)
             begun = await outage.begin(FAULT, site.able)
             if begun.effective:
-                await ask(site.node(name), POWER_ON)
+                await request_disk(site.node(name), POWER_ON)
                 left = await stored(site, name)
                 if left["torn"]:
                     return name, left

@@ -17,7 +17,7 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.node.capabilities import Evidence, Link
 from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.shell.packets import ShellPackets
-from raftstorm.harness.shell.probe import address
+from raftstorm.harness.shell.probe import peer_host_and_port
 from raftstorm.harness.world.real import RealWorld
 
 pytestmark = pytest.mark.docker
@@ -98,7 +98,7 @@ def proven(evidence: Evidence) -> dict[str, Any]:
 
 async def traffic(site: Site, chunks: int = 60, size: int = 4000) -> dict[str, Any]:
     """What a TCP connection from SOURCE to TARGET goes through: each chunk is answered."""
-    host, _ = address(site.nodes[TARGET])
+    host, _ = peer_host_and_port(site.nodes[TARGET])
     sink = asyncio.ensure_future(site.shell(TARGET, f"python3 -S -E -c '{_SINK}'"))
     told = json.loads(await site.shell(SOURCE, f"python3 -S -E -c '{_SOURCE}' {host} {_PORT} {chunks} {size}"))
     return {**told, **json.loads(await sink)}
@@ -175,7 +175,7 @@ async def clogged(site: Site) -> None:
 
 async def agent_killed(site: Site) -> None:
     proven(await site.packets.impair("f1", [THERE], Impairment(delay_s=0.2)))
-    pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz hinder'")).split()[0]
+    pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz impair'")).split()[0]
     await site.shell(TARGET, f"kill -9 {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.01; done")
     assert min((await traffic(site, chunks=3))["trips"]) < 0.2, "the kernel lets packets pass"
     assert "the packet agent exited unexpectedly" in str((await site.packets.verify_active("f1")).reason)

@@ -40,7 +40,7 @@ def one_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[F
 
 @pytest.fixture(scope="module")
 def on_site() -> Iterator[Callable[[Check], None]]:
-    with on_one_local(names=VIEW.nodes, frail_disks=False) as do:
+    with on_one_local(names=VIEW.nodes, faulty_disks=False) as do:
         yield do
 
 
@@ -121,8 +121,8 @@ def test_what_a_command_knows_and_what_is_believed(on_site: Callable[[Check], No
         pid = await site.system.pid(site.node("n1"))
         begun = proven(await Marked().begin(FAULT, ("n1",), shell))
         assert begun.details["command"] == {"n1": {"exit_code": 0, "printed": f"n1 {pid}"}}
-        assert "it still holds" in denied(await shell.verify_healed())
-        assert "it still holds" in denied(await Stubborn().end(FAULT, ("n1",), shell))
+        assert "the fault is still active" in denied(await shell.verify_healed())
+        assert "the fault is still active" in denied(await Stubborn().end(FAULT, ("n1",), shell))
         proven(await Marked().end(FAULT, ("n1",), shell))
         proven(await shell.verify_healed())
         assert "no such failpoint" in denied(await Failing().begin(FAULT, ("n1", "n2"), shell))

@@ -19,9 +19,9 @@ HERE = Path(on_nodes.__file__).parent
 def test_it_runs_without_anything_installed(tmp_path: Path) -> None:
     program = tmp_path / "packets.pyz"
     program.write_bytes(archive("packets"))
-    given = json.dumps({"path": str(tmp_path / "socket"), "ways": {}})
+    given = json.dumps({"path": str(tmp_path / "socket"), "impairments": {}})
     ran = subprocess.run(
-        [sys.executable, "-S", "-E", "-I", str(program), "hinder", given],
+        [sys.executable, "-S", "-E", "-I", str(program), "impair", given],
         capture_output=True,
         text=True,
         cwd="/",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.harness.on_nodes.impairment import FREE, Impairment, combine
+from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT, Impairment, combine
 
 LOSS, DELAY = Impairment(loss=0.5, bytes_per_s=2e5), Impairment(loss=0.5, delay_s=0.1, jitter_s=0.05, bytes_per_s=1e5)
 SLOW, CLOGGED = Impairment(slow=0.2, slow_s=1.0, delay_s=0.2), Impairment(clogged=True)
@@ -25,4 +25,4 @@ def test_impairments_combine(listed: list[Impairment], expected: dict[str, float
 
 
 def test_empty_combination_is_unimpaired() -> None:
-    assert combine([]) is FREE
+    assert combine([]) is NO_IMPAIRMENT

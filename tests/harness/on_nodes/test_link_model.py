@@ -8,26 +8,26 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.on_nodes.impairment import Impairment
-from raftstorm.harness.on_nodes.packets.agent import Holder
-from raftstorm.harness.on_nodes.packets.link_model import MOST_BACKLOG_NS, NS, Channel, Copy, flipped
+from raftstorm.harness.on_nodes.packets.agent import PacketScheduler
+from raftstorm.harness.on_nodes.packets.link_model import MAX_BACKLOG_NS, NS, Delivery, LinkModel, flip_bit
 from raftstorm.harness.on_nodes.packets.nfqueue import Packet
 
 MS = NS // 1000
 PEER, OTHER = "10.0.0.1", "10.0.0.2"
 
 
-def way(**hindrance: Any) -> Channel:
-    made = Channel(Random(1))
+def way(**hindrance: Any) -> LinkModel:
+    made = LinkModel(Random(1))
     made.impairment = Impairment(**hindrance)
     return made
 
 
-def fates(made: Channel, count: int = 1000, *, size: int = 100, apart_ns: int = MS) -> list[list[Copy]]:
-    return [made.fate(size, number * apart_ns) for number in range(count)]
+def fates(made: LinkModel, count: int = 1000, *, size: int = 100, apart_ns: int = MS) -> list[list[Delivery]]:
+    return [made.deliveries(size, number * apart_ns) for number in range(count)]
 
 
 def test_unimpaired_link_delivers_immediately() -> None:
-    assert fates(way(), 3) == [[Copy(0, False)], [Copy(MS, False)], [Copy(2 * MS, False)]]
+    assert fates(way(), 3) == [[Delivery(0, False)], [Delivery(MS, False)], [Delivery(2 * MS, False)]]
 
 
 @pytest.mark.parametrize(("name", "counted"), [("loss", "lost"), ("duplicate", "duplicated"), ("corrupt", "corrupted")])
@@ -66,23 +66,23 @@ def test_bandwidth_limit_drops_the_excess() -> None:
     made = way(bytes_per_s=10_000.0)
     due = [copies[0].due_ns or 0 for copies in fates(made, size=100) if copies]
     assert due[:3] == [10 * MS, 20 * MS, 30 * MS]
-    assert max(due) - 999 * MS <= MOST_BACKLOG_NS + 10 * MS
+    assert max(due) - 999 * MS <= MAX_BACKLOG_NS + 10 * MS
     assert made.counts.overflowed == 1000 - len(due) > 700
-    assert made.fate(100, 5 * NS) == [Copy(5 * NS + 10 * MS, False)], "it is free again"
+    assert made.deliveries(100, 5 * NS) == [Delivery(5 * NS + 10 * MS, False)], "it is free again"
 
 
 def test_clogged_link_delivers_nothing() -> None:
-    assert fates(way(clogged=True, delay_s=1.0), 2) == [[Copy(None, False)], [Copy(None, False)]]
+    assert fates(way(clogged=True, delay_s=1.0), 2) == [[Delivery(None, False)], [Delivery(None, False)]]
 
 
 def test_one_payload_bit_is_flipped() -> None:
     packet = bytes([0x45, *range(1, 60)])
     for seed in range(100):
-        bad = flipped(packet, Random(seed))
+        bad = flip_bit(packet, Random(seed))
         assert bad[:20] == packet[:20]
         assert len(bad) == len(packet)
         assert sum((a ^ b).bit_count() for a, b in zip(packet, bad, strict=True)) == 1
-    assert flipped(packet[:20], Random(0)) == packet[:20]
+    assert flip_bit(packet[:20], Random(0)) == packet[:20]
 
 
 class Kernel:
@@ -107,23 +107,23 @@ class Kernel:
 class Bench:
     def __init__(self, **ways: dict[str, Any]) -> None:
         self.kernel = Kernel()
-        self.holder = Holder(self.kernel, self.kernel.inject)
+        self.holder = PacketScheduler(self.kernel, self.kernel.inject)
         self.number = 0
 
-    def hinder(self, now_ns: int = 0, **ways: dict[str, Any]) -> dict[str, dict[str, int]]:
+    def impair(self, now_ns: int = 0, **ways: dict[str, Any]) -> dict[str, dict[str, int]]:
         addresses = {"peer": PEER, "other": OTHER}
-        return self.holder.hinder({addresses[name]: fields for name, fields in ways.items()}, now_ns)
+        return self.holder.impair({addresses[name]: fields for name, fields in ways.items()}, now_ns)
 
     def come(self, source: str = PEER, now_ns: int = 0) -> int:
         self.number += 1
         header = bytes([0x45]) + bytes(11) + bytes(map(int, source.split("."))) + bytes(4)
-        self.holder.take(Packet(self.number, header + b"payload"), now_ns)
+        self.holder.enqueue(Packet(self.number, header + b"payload"), now_ns)
         return self.number
 
 
 def test_packets_are_released_when_due() -> None:
     bench = Bench()
-    bench.hinder(peer={"delay_s": 0.01})
+    bench.impair(peer={"delay_s": 0.01})
     first, second = bench.come(now_ns=0), bench.come(now_ns=5 * MS)
     free = bench.come(OTHER, 5 * MS)
     assert bench.kernel.let_go == [free]
@@ -137,11 +137,11 @@ def test_packets_are_released_when_due() -> None:
 
 def test_loss_duplication_and_corruption() -> None:
     bench = Bench()
-    bench.hinder(peer={"loss": 1.0}, other={"duplicate": 1.0})
+    bench.impair(peer={"loss": 1.0}, other={"duplicate": 1.0})
     assert (bench.come(), bench.kernel.dropped, bench.kernel.let_go) == (1, [1], [])
     bench.come(OTHER)
     assert sorted(map(str, bench.kernel.let_go)) == ["2", "copy"]
-    bench.hinder(peer={"corrupt": 1.0})
+    bench.impair(peer={"corrupt": 1.0})
     bench.come()
     assert b"payload" not in (bench.kernel.data[3] or b"payload")
     assert bench.kernel.data[2] is None, "as the kernel holds it"
@@ -149,23 +149,23 @@ def test_loss_duplication_and_corruption() -> None:
 
 def test_unclogging_preserves_order() -> None:
     bench = Bench()
-    bench.hinder(peer={"clogged": True}, other={"clogged": True})
+    bench.impair(peer={"clogged": True}, other={"clogged": True})
     numbers = [bench.come(), bench.come(), bench.come(OTHER)]
     assert bench.kernel.let_go == []
-    bench.hinder(NS, other={"clogged": True}, peer={"loss": 0.1})
+    bench.impair(NS, other={"clogged": True}, peer={"loss": 0.1})
     assert bench.kernel.let_go == numbers[:2]
-    bench.hinder(NS, peer={"loss": 0.1})
+    bench.impair(NS, peer={"loss": 0.1})
     assert bench.kernel.let_go == numbers
 
 
 def test_healing_releases_only_that_peers_packets() -> None:
     bench = Bench()
-    bench.hinder(peer={"delay_s": 5.0}, other={"delay_s": 1.0})
+    bench.impair(peer={"delay_s": 5.0}, other={"delay_s": 1.0})
     first, second = bench.come(), bench.come(OTHER)
-    counts = bench.hinder(MS, other={"delay_s": 1.0})
+    counts = bench.impair(MS, other={"delay_s": 1.0})
     assert bench.kernel.let_go == [first]
     assert (counts[PEER]["delayed"], counts[OTHER]["delayed"]) == (1, 1)
-    assert bench.holder.hinders
-    bench.hinder(2 * MS)
+    assert bench.holder.has_impairments
+    bench.impair(2 * MS)
     assert bench.kernel.let_go == [first, second]
-    assert not bench.holder.hinders
+    assert not bench.holder.has_impairments

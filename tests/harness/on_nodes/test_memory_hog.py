@@ -16,15 +16,15 @@ from hypothesis import strategies as st
 
 from raftstorm.harness.on_nodes import memory_hog
 from raftstorm.harness.on_nodes.memory_hog import (
-    MOST,
+    MAX_SCORE_ADJ,
     OWN_BYTES,
-    STOP_S,
+    STOP_TIMEOUT_S,
+    allocate,
     await_stopped,
-    ended,
+    is_dying,
     score,
     status,
     step_bytes,
-    take,
     threads,
 )
 
@@ -49,8 +49,8 @@ def test_oom_order_is_server_then_allocator(
     if server + mine + other > limit:
         return
     added = score(server, will_be, limit)
-    assert 0 <= added < MOST
-    assert badness(mine, added, limit) < badness(server, MOST, limit)
+    assert 0 <= added < MAX_SCORE_ADJ
+    assert badness(mine, added, limit) < badness(server, MAX_SCORE_ADJ, limit)
     if server + mine + other + 8 * MIB > limit:  # it is full, or will be by the server's end
         assert badness(mine, added, limit) > badness(other, 0, limit)
 
@@ -67,10 +67,10 @@ def test_it_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatch) -> No
                 server.kill()
                 server.wait()
 
-        monkeypatch.setattr(memory_hog, "add", add)
+        monkeypatch.setattr(memory_hog, "set_score_adj", add)
         step = step_bytes(1024 * int(status(server.pid)["RssAnon"]))
-        assert take(server.pid, 200 * MIB) == pytest.approx(2 * step, rel=0.5)
-    assert asked[0] == MOST
+        assert allocate(server.pid, 200 * MIB) == pytest.approx(2 * step, rel=0.5)
+    assert asked[0] == MAX_SCORE_ADJ
     assert asked[1] > asked[2]
 
 
@@ -93,7 +93,7 @@ def test_waiting_for_the_stop_times_out() -> None:
         try:
             began = time.monotonic()
             await_stopped(server.pid)
-            assert time.monotonic() - began >= STOP_S
+            assert time.monotonic() - began >= STOP_TIMEOUT_S
         finally:
             server.kill()
 
@@ -101,14 +101,14 @@ def test_waiting_for_the_stop_times_out() -> None:
 def test_a_server_that_is_gone() -> None:
     with subprocess.Popen(["true"]) as server:
         server.wait()
-        assert take(server.pid, 200 * MIB) == 0
+        assert allocate(server.pid, 200 * MIB) == 0
     assert status(server.pid) == {}
 
 
 def test_pending_sigkill_counts_as_exited() -> None:
     said = status(os.getpid())
-    assert not ended(said)
-    assert ended(said | {"State": "D", "SigPnd": "0000000000000100"})
-    assert ended(said | {"State": "D", "ShdPnd": "0000000000004100"})
-    assert not ended(said | {"State": "D", "ShdPnd": "0000000000004000"}), "SIGTERM alone ends nothing yet"
-    assert ended(said | {"State": "Z"})
+    assert not is_dying(said)
+    assert is_dying(said | {"State": "D", "SigPnd": "0000000000000100"})
+    assert is_dying(said | {"State": "D", "ShdPnd": "0000000000004100"})
+    assert not is_dying(said | {"State": "D", "ShdPnd": "0000000000004000"}), "SIGTERM alone ends nothing yet"
+    assert is_dying(said | {"State": "Z"})

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.on_nodes.impairment import Impairment
-from raftstorm.harness.on_nodes.packets.pings import Train, answer, checksum, request
+from raftstorm.harness.on_nodes.packets.pings import Train, checksum, echo_request, parse_reply
 
 LATE = 60.0
 
@@ -18,7 +18,7 @@ def train(answers: list[tuple[int, float]], sent: int = 10, **hindrance: Any) ->
     for number in range(sent):
         made.send(float(number))
     for number, took_s in sorted(answers, key=lambda one: one[0] + one[1]):
-        made.answer(number, number + took_s)
+        made.record_reply(number, number + took_s)
     return made
 
 
@@ -80,11 +80,11 @@ def test_link_without_replies_is_silent() -> None:
 
 
 def test_requests_and_answers() -> None:
-    asked = request(77, 70_000, 56)
+    asked = echo_request(77, 70_000, 56)
     assert len(asked) == 56
     assert checksum(asked) == 0
     answered = bytes([0]) + asked[1:]
-    assert answer(bytes([0x45]) + bytes(19) + answered, 77) == 70_000 & 0xFFFF
-    assert answer(answered, 77) == 70_000 & 0xFFFF
-    assert answer(bytes([0x45]) + bytes(19) + answered, 78) is None
-    assert answer(bytes([0x45]) + bytes(19) + asked, 77) is None
+    assert parse_reply(bytes([0x45]) + bytes(19) + answered, 77) == 70_000 & 0xFFFF
+    assert parse_reply(answered, 77) == 70_000 & 0xFFFF
+    assert parse_reply(bytes([0x45]) + bytes(19) + answered, 78) is None
+    assert parse_reply(bytes([0x45]) + bytes(19) + asked, 77) is None

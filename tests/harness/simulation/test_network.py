@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.bundled import messages as codec
-from raftstorm.harness.simulation.network import DELAY_S, FREE, Network
+from raftstorm.harness.simulation.network import DELAY_S, NO_IMPAIRMENT, Network
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 from raftstorm.node_image.raft.messages import PreVoteResponse
 
@@ -173,7 +173,7 @@ def test_a_slow_link_delays_and_keeps_the_order() -> None:
     pair.send(1, 2, 3)
     pair.wait(0.09)
     assert pair.arrived == []
-    pair.network.hinder(THERE, FREE)
+    pair.network.hinder(THERE, NO_IMPAIRMENT)
     pair.send(4)  # behind them, as over one connection
     pair.wait(0.3)
     assert pair.arrived == [1, 2, 3, 4]

@@ -12,7 +12,7 @@ from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import Feed, Machine, Oscillator
-from raftstorm.harness.simulation.network import DELAY_S, FREE
+from raftstorm.harness.simulation.network import DELAY_S, NO_IMPAIRMENT
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 from tests.node_image.sim.scheduler import Scheduler
@@ -29,7 +29,7 @@ class Cluster(SimulatedCluster):
     def __init__(self, seed: int, size: int, template: NodeConfig) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
-        self.hindrance = FREE
+        self.hindrance = NO_IMPAIRMENT
         self.cut: set[Link] = set()
         self._answers: dict[int, Answer] = {}
         self._connection = 0

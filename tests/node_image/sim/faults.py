@@ -9,7 +9,7 @@ from typing import Final
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.machine import SOUND, DiskSpeed, Machine
-from raftstorm.harness.simulation.network import FREE
+from raftstorm.harness.simulation.network import NO_IMPAIRMENT
 from raftstorm.node_image.driver.node import Node
 from tests.node_image.sim.cluster import Cluster
 from tests.node_image.sim.operator import Operator
@@ -44,7 +44,7 @@ class Faults:
     def stop(self) -> None:
         self.stopped = True
         self.cluster.mend_ways(self.cluster.cut)
-        self.cluster.hinder(FREE)
+        self.cluster.hinder(NO_IMPAIRMENT)
         for machine in self.cluster.machines.values():
             machine.speed = SOUND
             machine.crash_in = None
@@ -124,7 +124,7 @@ class Faults:
 
     def _foul_weather(self) -> None:
         self.cluster.hinder(FOUL)
-        self._for_a_while(lambda: self.cluster.hinder(FREE))
+        self._for_a_while(lambda: self.cluster.hinder(NO_IMPAIRMENT))
 
     def _slow_disk(self) -> None:
         machine = self._target()

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import yaml
 
-from raftstorm.harness.cluster.docker.address import find
+from raftstorm.harness.cluster.docker.address import find_engine
 from raftstorm.harness.errors import BadInput, CannotRun
 
 MAX_FILE_BYTES: Final = 1 << 20
@@ -72,7 +72,7 @@ def _replace(value: Any, old: str, new: str) -> Any:
 
 def build(services: Mapping[str, Mapping[str, Any]], progress: Callable[[str], object]) -> None:
     """Build services that consist of a resolved `build` section and an `image` tag. Raises CannotRun."""
-    engine = find()
+    engine = find_engine()
     # Compose does not look for the sockets of Podman and rootless Docker by itself.
     environment = {**os.environ, **({} if engine.named_by else {"DOCKER_HOST": engine.url})}
     tail: deque[str] = deque(maxlen=4)

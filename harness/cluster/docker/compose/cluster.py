@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from raftstorm.harness.cluster.awaiting import all_of
+from raftstorm.harness.cluster.awaiting import gather_all
 from raftstorm.harness.cluster.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
 from raftstorm.harness.cluster.docker.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.cluster.docker.compose.images import Image
@@ -21,7 +21,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.node import Address
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.node.layout import IMAGE, DeclaredPorts
-from raftstorm.harness.shell.server import do
+from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.system import System, Traits
 from raftstorm.harness.world import World
 
@@ -50,7 +50,7 @@ class ComposeCluster(DockerCluster):
         notify: Callable[[str], object] = lambda message: None,
     ) -> None:
         ports = DeclaredPorts(traits.client_ports, traits.peer_ports)
-        super().__init__(name, project.nodes, image=image, keep=keep, frail_disks=faulty_disks, ports=ports)
+        super().__init__(name, project.nodes, image=image, keep=keep, faulty_disks=faulty_disks, ports=ports)
         self._project = project
         self._images = service_images
         self._traits = traits
@@ -71,9 +71,9 @@ class ComposeCluster(DockerCluster):
                 log.warning("%s", error)
         return logs
 
-    def able(self, world: World, system: System) -> Capabilities:
+    def capabilities(self, world: World, system: System) -> Capabilities:
         unsupported = self._project.unsupported_capabilities(self._traits.data_directory)
-        return super().able(world, system).without(unsupported)
+        return super().capabilities(world, system).without(unsupported)
 
     async def _up(self) -> None:
         self._describe()
@@ -82,10 +82,12 @@ class ComposeCluster(DockerCluster):
             name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
             for name, service in self._project.services.items()
         }
-        await all_of([self._seed_volumes(name) for name in self._containers])
+        await gather_all([self._seed_volumes(name) for name in self._containers])
         if self._faulty_disks:
-            await all_of([do(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes])
-        await all_of([self._create(name) for name in self._containers])
+            await gather_all(
+                [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
+            )
+        await gather_all([self._create(name) for name in self._containers])
         nodes = {node.name: replace(node, server=ContainerServer(self._containers[node.name])) for node in self.nodes}
         await Startup(self._containers, nodes, max(READY_TIMEOUT_S, self._traits.starts_within_s)).run()
         for name in self._project.supporting:
@@ -159,7 +161,7 @@ class ComposeCluster(DockerCluster):
         await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
         for node in self.nodes:
             if self._faulty_disks and node.name == name:
-                await do(node, "sync the faulty disk", SYNC_DISK)
+                await run_checked(node, "sync the faulty disk", SYNC_DISK)
 
     def _aliases(self, name: str) -> list[str]:
         return [alias for service in self._project.network_group(name) for alias in service.aliases]

@@ -15,7 +15,7 @@ from docker.types import LogConfig, Mount
 from raftstorm.harness.cluster.awaiting import in_thread
 from raftstorm.harness.cluster.docker.compose.images import Image
 from raftstorm.harness.cluster.docker.compose.service import Service
-from raftstorm.harness.cluster.docker.engine import told
+from raftstorm.harness.cluster.docker.engine import engine_errors
 from raftstorm.harness.errors import CannotRun
 
 T = TypeVar("T")
@@ -135,5 +135,5 @@ class ServiceContainer:
 
     async def call(self, action: str, request: Callable[[], T]) -> T:
         """Make a blocking engine request. `action` completes the message "Docker could not ... service NAME"."""
-        with told(f"{action} service {self.service.name}"):
+        with engine_errors(f"{action} service {self.service.name}"):
             return await in_thread(request)

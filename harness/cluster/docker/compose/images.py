@@ -13,7 +13,7 @@ import docker
 from raftstorm.harness.cluster.docker.compose import cli
 from raftstorm.harness.cluster.docker.compose.project import Project
 from raftstorm.harness.cluster.docker.compose.service import Service
-from raftstorm.harness.cluster.docker.engine import connect, told
+from raftstorm.harness.cluster.docker.engine import connect, engine_errors
 from raftstorm.harness.cluster.docker.image.base import present
 from raftstorm.harness.errors import CannotRun
 
@@ -32,7 +32,7 @@ def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[
     with closing(connect()) as client:
         for name, service in project.services.items():
             tag = tags.get(name) or built.get(service.image) or _pull(client, service, progress)
-            with told(f"inspect the image {tag}"):
+            with engine_errors(f"inspect the image {tag}"):
                 images[name] = client.images.get(tag).attrs
     return images
 
@@ -63,7 +63,7 @@ def _pull(client: docker.DockerClient, service: Service, progress: Callable[[str
         raise CannotRun(f"The image {tag} of service {service.name} is missing, and its pull_policy is 'never'.")
     action = f"pull the image {tag} of service {service.name}"
     progress(f"pulling {tag}")
-    with told(action):
+    with engine_errors(action):
         for event in client.api.pull(tag, stream=True, decode=True, platform=service.platform):
             if "error" in event:
                 raise CannotRun(f"Docker could not {action}: {event['error']}.")

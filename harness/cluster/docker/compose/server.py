@@ -10,7 +10,7 @@ from raftstorm.harness.cluster.docker.compose.container import POLL_INTERVAL_S, 
 from raftstorm.harness.errors import CannotRun, ControlError, ServerEnded
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.layout import IMAGE
-from raftstorm.harness.shell.server import PID_FILE, do, server_pid
+from raftstorm.harness.shell.server import PID_FILE, run_checked, server_pid
 
 EXIT_TIMEOUT_S: Final = 30.0
 
@@ -43,7 +43,7 @@ class ContainerServer:
             await self._container.start()
         except CannotRun as error:
             raise ControlError(str(error)) from error
-        recorded = (await do(node, "find the service's process", _RECORD_PID)).split()
+        recorded = (await run_checked(node, "find the service's process", _RECORD_PID)).split()
         if not recorded:
             await self._wait_exited()
             raise ServerEnded(node.name, await self.log_tail())

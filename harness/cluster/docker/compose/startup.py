@@ -12,7 +12,7 @@ from raftstorm.harness.cluster.docker.compose.container import POLL_INTERVAL_S, 
 from raftstorm.harness.cluster.docker.compose.service import COMPLETED, HEALTHY
 from raftstorm.harness.errors import BadInput, CannotRun, ServerEnded
 from raftstorm.harness.node import Node
-from raftstorm.harness.shell.server import do
+from raftstorm.harness.shell.server import run_checked
 
 READY_TIMEOUT_S: Final = 60.0
 MAX_RESTARTS: Final = 5
@@ -100,7 +100,7 @@ class Startup:
 
 async def _not_listening(node: Node) -> str | None:
     port = node.layout.client_port
-    listing = await do(node, "list the listening ports", f"ss -Hltn 'sport = :{port}'")
+    listing = await run_checked(node, "list the listening ports", f"ss -Hltn 'sport = :{port}'")
     addresses = [line.split()[3] for line in listing.splitlines()]
     if not addresses:
         return f"nothing listens on its client port {port}"

@@ -7,7 +7,7 @@ from typing import Any, Final
 import docker
 import docker.errors
 
-from raftstorm.harness.cluster.docker.engine import IMAGE_LABEL, reason, told
+from raftstorm.harness.cluster.docker.engine import IMAGE_LABEL, engine_errors, reason
 from raftstorm.harness.cluster.docker.image.bootstrap import Progress, bootstrapped
 from raftstorm.harness.errors import CannotRun
 
@@ -28,7 +28,7 @@ def find_base(client: docker.DockerClient, progress: Progress) -> str:
 
 
 def present(client: docker.DockerClient, name: str) -> bool:
-    with told(f"look for the image {name}"):
+    with engine_errors(f"look for the image {name}"):
         try:
             client.images.get(name)
         except docker.errors.ImageNotFound:
@@ -49,7 +49,7 @@ def _pull(client: docker.DockerClient, progress: Progress) -> bool:
 
 def _bootstrap(client: docker.DockerClient, progress: Progress) -> None:
     changes = [f"LABEL {IMAGE_LABEL}=base", 'CMD ["/bin/sh"]']
-    with bootstrapped(progress) as stream, told("import the bootstrapped base image"):
+    with bootstrapped(progress) as stream, engine_errors("import the bootstrapped base image"):
         progress(f"importing {BOOTSTRAPPED}")
         # The whole name at once: Podman ignores a separate tag.
         response: Any = client.api.import_image(src=stream, repository=BOOTSTRAPPED, changes=changes)

@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from raftstorm.harness.cluster.docker.address import find
+from raftstorm.harness.cluster.docker.address import find_engine
 from raftstorm.harness.errors import CannotRun
 
 SUITE: Final = "bookworm"
@@ -43,7 +43,7 @@ def check_machine() -> None:
     if os.geteuid() != 0:
         raise CannotRun(
             "No registry answers, so the base image must be bootstrapped from Debian's packages, which needs root: run "
-            f"`DOCKER_HOST={find().url} raftstorm image build` once as root, or "
+            f"`DOCKER_HOST={find_engine().url} raftstorm image build` once as root, or "
             "`docker pull debian:bookworm-slim` on a machine that reaches a registry."
         )
     wanted = ("wget", "gpgv", "tar", "dpkg-deb") if _installed() else ("wget", "gpgv", "tar", "dpkg-deb", "apt-get")

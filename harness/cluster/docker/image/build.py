@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import docker
 
-from raftstorm.harness.cluster.docker.engine import connect, told
+from raftstorm.harness.cluster.docker.engine import connect, engine_errors
 from raftstorm.harness.cluster.docker.image.base import find_base, present
 from raftstorm.harness.cluster.docker.image.bootstrap import Progress
 from raftstorm.harness.cluster.docker.image.context import BuildContext, build_context, variant_context
-from raftstorm.harness.cluster.private_directory import own_folder
+from raftstorm.harness.cluster.private_directory import ensure_private_directory
 from raftstorm.harness.errors import BadInput, CannotRun
 
 REPOSITORY: Final = "raftstorm/node"
@@ -83,7 +83,7 @@ def _tag(context: BuildContext, packages: Sequence[str] = ()) -> str:
 
 def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: str, progress: Progress) -> None:
     progress(f"building {tag} on {base}")
-    with told("build the node image"):
+    with engine_errors("build the node image"):
         lines: Any = client.api.build(
             fileobj=io.BytesIO(context.tar()),
             custom_context=True,
@@ -112,7 +112,7 @@ def _follow(lines: Iterator[dict[str, Any]], progress: Progress) -> None:
 @contextmanager
 def _build_lock(progress: Progress) -> Iterator[None]:
     """A lock between all processes of this user; the kernel releases it when its holder dies."""
-    with (own_folder() / "image.lock").open("w") as file:
+    with (ensure_private_directory() / "image.lock").open("w") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -12,10 +12,10 @@ from typing import Final
 import msgspec
 
 from raftstorm.harness.cluster.local.relay import commands
-from raftstorm.harness.cluster.local.relay.commands import Begin, Command, Done, Pairs, PathState, Request
-from raftstorm.harness.cluster.local.relay.connection import Connection, Patience, Side, Sign
+from raftstorm.harness.cluster.local.relay.commands import Command, Pairs, PathState, Request, Response, Start
+from raftstorm.harness.cluster.local.relay.connection import Connection, SendTimeout, Side, Signal
 from raftstorm.harness.cluster.local.relay.paths import Path
-from raftstorm.harness.cluster.local.relay.socket_owners import Owners
+from raftstorm.harness.cluster.local.relay.socket_owners import SocketOwners
 
 HOST: Final = "127.0.0.1"
 OPEN: Final = "open"
@@ -23,16 +23,16 @@ REFUSED: Final = "refused"
 
 
 class Relay:
-    def __init__(self, begin: Begin) -> None:
-        self._nodes = begin.nodes
-        self._send_timeout = Patience()
-        self._owners = Owners(begin.folder, [config.pid_file for config in begin.nodes.values()])
-        self._probes = {config.probe_address: name for name, config in begin.nodes.items()}
-        self._measuring = {config.measuring_address: name for name, config in begin.nodes.items()}
+    def __init__(self, start: Start) -> None:
+        self._nodes = start.nodes
+        self._send_timeout = SendTimeout()
+        self._owners = SocketOwners(start.folder, [config.pid_file for config in start.nodes.values()])
+        self._probes = {config.probe_address: name for name, config in start.nodes.items()}
+        self._measuring = {config.measuring_address: name for name, config in start.nodes.items()}
         self._paths = {
-            (source, target): Path(Random(f"{begin.seed} {source} {target}"))
-            for source in begin.nodes
-            for target in begin.nodes
+            (source, target): Path(Random(f"{start.seed} {source} {target}"))
+            for source in start.nodes
+            for target in start.nodes
             if source != target
         }
         self._connections: dict[Connection, tuple[str, str]] = {}
@@ -40,9 +40,9 @@ class Relay:
         self._resetting: dict[str, asyncio.Task[None]] = {}
         """The task that resets connections, by fault id."""
 
-    async def listen(self) -> Done:
+    async def listen(self) -> Response:
         targets = [(node, port) for node, config in self._nodes.items() for port in config.peer_ports]
-        return Done(ports={port: await self._listen_for(node, port) for node, port in targets})
+        return Response(ports={port: await self._listen_for(node, port) for node, port in targets})
 
     async def _listen_for(self, node: str, target_port: int) -> int:
         def arrival() -> Side:
@@ -52,9 +52,9 @@ class Relay:
         port: int = server.sockets[0].getsockname()[1]
         return port
 
-    def obey(self, command: Command) -> Done:
+    def execute(self, command: Command) -> Response:
         match command:
-            case commands.Patience(seconds):
+            case commands.SetSendTimeout(seconds):
                 self._send_timeout.seconds = seconds
             case commands.Cut(fault, links):
                 for path in self._on(links):
@@ -62,23 +62,23 @@ class Relay:
             case commands.Heal(fault, target):
                 for path in self._to(target).values():
                     path.heal(fault)
-            case commands.Slow(fault, links, impairment):
+            case commands.Impair(fault, links, impairment):
                 for path in self._on(links):
-                    path.hinder(fault, impairment)
+                    path.impair(fault, impairment)
             case commands.Reset(fault, links, every_s):
                 for path in self._on(links):
                     path.resetting.add(fault)
                 if fault not in self._resetting:
                     self._resetting[fault] = asyncio.ensure_future(self._reset(frozenset(links), every_s))
-            case commands.Calm(fault):
+            case commands.Restore(fault):
                 if (resetting := self._resetting.pop(fault, None)) is not None:
                     resetting.cancel()
                 for path in self._paths.values():
-                    path.calm(fault)
+                    path.remove_impairment(fault)
                     path.resetting.discard(fault)
-            case commands.Look(target):
-                return Done(paths=[self._state(*link) for link in self._to(target)])
-        return Done()
+            case commands.GetPaths(target):
+                return Response(paths=[self._state(*link) for link in self._to(target)])
+        return Response()
 
     async def _reset(self, links: frozenset[tuple[str, str]], every_s: float) -> None:
         while True:
@@ -100,7 +100,7 @@ class Relay:
             source=source,
             target=target,
             cuts=path.cuts,
-            hindrances=path.hindrances,
+            impairments=path.impairments,
             resets=path.resets,
             resetting=sorted(path.resetting),
             connections=sum(link == (source, target) for link in self._connections.values()),
@@ -143,16 +143,16 @@ class Relay:
             outcome = REFUSED
         else:
             outcome = OPEN
-        if connection.over:
+        if connection.is_closed:
             connection.target.reset()
         elif connection.probes:
-            connection.there.close()
+            connection.forward.close()
             connection.back.put(outcome.encode())
-            connection.back.put(Sign.END)
+            connection.back.put(Signal.END)
         elif outcome == OPEN:
-            connection.there.pump()
+            connection.forward.pump()
         else:
-            connection.back.put(Sign.RESET)
+            connection.back.put(Signal.RESET)
 
 
 async def main() -> None:
@@ -163,14 +163,14 @@ async def main() -> None:
     while line := await lines.readline():
         request = msgspec.json.decode(line, type=Request)
         match request.command:
-            case Begin() as begin:
-                relay, stay = Relay(begin), begin.stay
-                done = await relay.listen()
+            case Start() as start:
+                relay, stay = Relay(start), start.stay
+                response = await relay.listen()
             case command:
-                assert relay is not None, "the first command is Begin"
-                done = relay.obey(command)
-        done.number = request.number
-        sys.stdout.write(msgspec.json.encode(done).decode() + "\n")
+                assert relay is not None, "the first command is Start"
+                response = relay.execute(command)
+        response.number = request.number
+        sys.stdout.write(msgspec.json.encode(response).decode() + "\n")
         sys.stdout.flush()
     if stay:
         await loop.create_future()
@@ -178,8 +178,8 @@ async def main() -> None:
 
 def _raise_file_limit() -> None:
     """Raise the open file limit, because connections pile up behind a cut."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 if __name__ == "__main__":

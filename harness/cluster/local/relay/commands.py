@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-from raftstorm.harness.cluster.local.relay.paths import Held
+from raftstorm.harness.cluster.local.relay.paths import HeldTraffic
 from raftstorm.harness.on_nodes.impairment import Impairment
 
 
-class Seat(msgspec.Struct, kw_only=True):
+class NodeConfig(msgspec.Struct, kw_only=True):
     """A node's listening ports, its pid file, and the source addresses of its probes and measurements."""
 
     peer_ports: list[int]
@@ -17,11 +17,11 @@ class Seat(msgspec.Struct, kw_only=True):
     measuring_address: str
 
 
-class Begin(msgspec.Struct, tag=True):
+class Start(msgspec.Struct, tag=True):
     """The first command. With `stay`, the relay outlives the harness."""
 
     folder: str
-    nodes: dict[str, Seat]
+    nodes: dict[str, NodeConfig]
     stay: bool = False
     seed: int = 0
 
@@ -30,7 +30,7 @@ Pairs = list[tuple[str, str]]
 """Links as (source, target) pairs."""
 
 
-class Patience(msgspec.Struct, tag=True):
+class SetSendTimeout(msgspec.Struct, tag=True):
     """Sets the emulated TCP_USER_TIMEOUT of the connections that nodes open."""
 
     seconds: float
@@ -48,7 +48,7 @@ class Heal(msgspec.Struct, tag=True):
     target: str
 
 
-class Slow(msgspec.Struct, tag=True):
+class Impair(msgspec.Struct, tag=True):
     fault: str
     links: Pairs
     impairment: Impairment
@@ -62,13 +62,13 @@ class Reset(msgspec.Struct, tag=True):
     every_s: float
 
 
-class Calm(msgspec.Struct, tag=True):
+class Restore(msgspec.Struct, tag=True):
     """Ends a fault's impairments and resets."""
 
     fault: str
 
 
-class Look(msgspec.Struct, tag=True):
+class GetPaths(msgspec.Struct, tag=True):
     """Requests the state of the paths to one node, or of all paths."""
 
     target: str | None = None
@@ -77,8 +77,8 @@ class Look(msgspec.Struct, tag=True):
 class PathState(msgspec.Struct, kw_only=True):
     source: str
     target: str
-    cuts: dict[str, Held]
-    hindrances: dict[str, Impairment]
+    cuts: dict[str, HeldTraffic]
+    impairments: dict[str, Impairment]
     connections: int
     resets: int
     """The number of connections that the relay has reset on this path."""
@@ -88,17 +88,17 @@ class PathState(msgspec.Struct, kw_only=True):
     delayed_bytes: int
 
 
-Command = Patience | Cut | Heal | Slow | Reset | Calm | Look
+Command = SetSendTimeout | Cut | Heal | Impair | Reset | Restore | GetPaths
 
 
 class Request(msgspec.Struct):
     """A command, with a number that the response echoes."""
 
     number: int
-    command: Command | Begin
+    command: Command | Start
 
 
-class Done(msgspec.Struct):
+class Response(msgspec.Struct):
     """The reply to any command. `ports` maps peer ports to relay ports, and is set only at startup."""
 
     ports: dict[int, int] = {}

@@ -19,30 +19,30 @@ from typing import Final, cast
 
 from raftstorm.harness.cluster.local.relay.paths import Path, now
 
-LINUX_GIVES_UP_S: Final = 924.6
+LINUX_SEND_TIMEOUT_S: Final = 924.6
 """The default time for which Linux retransmits unacknowledged data (tcp_retries2)."""
-MOST_QUEUED_BYTES: Final = 1 << 20
+MAX_QUEUED_BYTES: Final = 1 << 20
 """The buffer limit per flow, beyond which the sender sees backpressure."""
 
 
-ANSWER: Final = b"all came"
+MEASUREMENT_REPLY: Final = b"received"
 
 
-class Sign(Enum):
+class Signal(Enum):
     DIAL = "dial"
     END = "end"
     """The sender has closed its half of the connection."""
     RESET = "reset"
 
 
-Item = bytes | Sign
+Item = bytes | Signal
 
 
 @dataclass
-class Patience:
+class SendTimeout:
     """The time after which a sender abandons unacknowledged data."""
 
-    seconds: float = LINUX_GIVES_UP_S
+    seconds: float = LINUX_SEND_TIMEOUT_S
 
 
 class Side(asyncio.Protocol):
@@ -75,10 +75,10 @@ class Side(asyncio.Protocol):
         """Deliver an item, unless the socket is closed."""
         if self.transport is None or self.transport.is_closing():
             return
-        if item is Sign.END:
+        if item is Signal.END:
             with suppress(OSError):  # reset meanwhile, which comes as connection_lost
                 self.transport.write_eof()
-        elif item is Sign.RESET:
+        elif item is Signal.RESET:
             self.reset()
         elif isinstance(item, bytes):
             self.transport.write(item)
@@ -111,13 +111,13 @@ class Side(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         if self.flow is not None:
-            self.flow.put(Sign.END)
+            self.flow.put(Signal.END)
         return True  # the way back stays open
 
     def connection_lost(self, error: Exception | None) -> None:
         self._lost = True
         if self.flow is not None:
-            self.flow.put(Sign.RESET)
+            self.flow.put(Signal.RESET)
 
     def pause_writing(self) -> None:
         if self.flow is not None:
@@ -128,15 +128,15 @@ class Side(asyncio.Protocol):
             self.flow.back.set_slow_sink(False)
 
 
-class Measuring(Side):
+class MeasurementSink(Side):
     """Stands in for the server during a measurement: discards the data and replies at end of stream."""
 
     ready = True
 
     def send(self, item: Item) -> None:
-        if item is Sign.END and self.flow is not None:
-            self.flow.put(ANSWER)
-            self.flow.put(Sign.END)
+        if item is Signal.END and self.flow is not None:
+            self.flow.put(MEASUREMENT_REPLY)
+            self.flow.put(Signal.END)
 
 
 class Flow:
@@ -144,7 +144,7 @@ class Flow:
 
     back: Flow
 
-    def __init__(self, path: Path, source: Side, sink: Side, connection: Connection, send_timeout: Patience) -> None:
+    def __init__(self, path: Path, source: Side, sink: Side, connection: Connection, send_timeout: SendTimeout) -> None:
         self._path = path
         self._send_timeout = send_timeout
         self._probes = connection.probes
@@ -167,7 +167,7 @@ class Flow:
             return
         size = len(item) if isinstance(item, bytes) else 0
         if self._path.cuts:
-            self._path.hold(size, dial=item is Sign.DIAL)
+            self._path.hold(size, dial=item is Signal.DIAL)
         self._queue.append((now() if self._probes else self._path.arrives_at(size), item))
         self._queued_bytes += size
         self.pump()
@@ -186,7 +186,7 @@ class Flow:
             self._timer = None
         while self._queue and self._is_open():
             arrives_at, item = self._queue[0]
-            if item is not Sign.DIAL and not self._sink.ready:
+            if item is not Signal.DIAL and not self._sink.ready:
                 break
             if (wait_s := arrives_at - now()) > 0:
                 self._timer = asyncio.get_running_loop().call_later(wait_s, self.pump)
@@ -216,13 +216,13 @@ class Flow:
             self._timeout_timer = None
 
     def _time_out(self) -> None:
-        dialled = all(item is not Sign.DIAL for _, item in self._queue)
+        dialled = all(item is not Signal.DIAL for _, item in self._queue)
         self._timed_out = True
         self._queue.clear()
         self._queued_bytes = 0
         self._source.reset()
         if dialled:
-            self._queue.append((now(), Sign.RESET))
+            self._queue.append((now(), Signal.RESET))
         else:  # the target never saw the connection
             self._connection.close()
 
@@ -230,16 +230,16 @@ class Flow:
         if isinstance(item, bytes):
             self._queued_bytes -= len(item)
             self._path.passed_bytes += len(item)
-        if item is Sign.DIAL:
+        if item is Signal.DIAL:
             self._connection.dial()
             return
         self._sink.send(item)
-        if item is Sign.END or item is Sign.RESET:
+        if item is Signal.END or item is Signal.RESET:
             self.ended = True
             self._connection.flow_ended(item)
 
     def _apply_backpressure(self) -> None:
-        reading = not self._slow_sink and self._queued_bytes < MOST_QUEUED_BYTES
+        reading = not self._slow_sink and self._queued_bytes < MAX_QUEUED_BYTES
         if reading != self._reading and not self.ended:
             self._reading = reading
             self._source.set_reading(reading)
@@ -254,12 +254,12 @@ class Connection:
     def __init__(
         self,
         dialer: Side,
-        there: Path,
+        forward: Path,
         back: Path,
         dial: Callable[[Connection], None],
         closed: Callable[[Connection], None],
         *,
-        send_timeout: Patience,
+        send_timeout: SendTimeout,
         probes: bool,
         measures: bool,
     ) -> None:
@@ -267,30 +267,30 @@ class Connection:
         self.measures = measures
         self.dialer = dialer
         self.target = Side()
-        send_timeout = Patience() if probes or measures else send_timeout
-        self.there = Flow(there, dialer, self.target, self, send_timeout)
-        self.back = Flow(back, self.target, dialer, self, Patience())
-        self.there.back, self.back.back = self.back, self.there
+        send_timeout = SendTimeout() if probes or measures else send_timeout
+        self.forward = Flow(forward, dialer, self.target, self, send_timeout)
+        self.back = Flow(back, self.target, dialer, self, SendTimeout())
+        self.forward.back, self.back.back = self.back, self.forward
         self._dial = dial
         self._closed = closed
-        self.over = False
-        dialer.flow, self.target.flow = self.there, self.back
+        self.is_closed = False
+        dialer.flow, self.target.flow = self.forward, self.back
 
     def start(self) -> None:
-        self.there.put(Sign.DIAL)
+        self.forward.put(Signal.DIAL)
 
     def dial(self) -> None:
         self._dial(self)
 
     def measure(self) -> None:
         """Replace the target with a measurement sink."""
-        measuring = Measuring()
+        measuring = MeasurementSink()
         measuring.flow = self.back
         self.target = measuring
-        self.there.set_sink(measuring)
+        self.forward.set_sink(measuring)
 
-    def flow_ended(self, how: Sign) -> None:
-        if how is Sign.RESET or (self.there.ended and self.back.ended):
+    def flow_ended(self, how: Signal) -> None:
+        if how is Signal.RESET or (self.forward.ended and self.back.ended):
             self.close()
 
     def reset(self) -> None:
@@ -300,8 +300,8 @@ class Connection:
         self.close()
 
     def close(self) -> None:
-        self.over = True
-        self.there.close()
+        self.is_closed = True
+        self.forward.close()
         self.back.close()
         self.dialer.close()
         self.target.close()

@@ -15,7 +15,7 @@ from raftstorm.harness.on_nodes.impairment import Impairment, combine
 now: Final = time.monotonic
 
 
-class Held(msgspec.Struct):
+class HeldTraffic(msgspec.Struct):
     """The traffic that a cut has held on one path, excluding data still in kernel buffers."""
 
     dials: int = 0
@@ -27,8 +27,8 @@ class Path:
     """One direction between two nodes. Faults are keyed by id, and `waiting` callbacks run on every change."""
 
     random: Random
-    cuts: dict[str, Held] = field(default_factory=dict)
-    hindrances: dict[str, Impairment] = field(default_factory=dict)
+    cuts: dict[str, HeldTraffic] = field(default_factory=dict)
+    impairments: dict[str, Impairment] = field(default_factory=dict)
     waiting: set[Callable[[], None]] = field(default_factory=set)
     passed_bytes: int = 0
     resets: int = 0
@@ -42,30 +42,30 @@ class Path:
 
     @property
     def open(self) -> bool:
-        return not self.cuts and not combine(self.hindrances.values()).clogged
+        return not self.cuts and not combine(self.impairments.values()).clogged
 
     def cut(self, fault: str) -> None:
-        self.cuts.setdefault(fault, Held())
+        self.cuts.setdefault(fault, HeldTraffic())
         self._changed()
 
     def heal(self, fault: str) -> None:
         self.cuts.pop(fault, None)
         self._changed()
 
-    def hinder(self, fault: str, impairment: Impairment) -> None:
-        self.hindrances[fault] = impairment
+    def impair(self, fault: str, impairment: Impairment) -> None:
+        self.impairments[fault] = impairment
         self._changed()
 
-    def calm(self, fault: str) -> None:
-        self.hindrances.pop(fault, None)
+    def remove_impairment(self, fault: str) -> None:
+        self.impairments.pop(fault, None)
         self._changed()
 
     def arrives_at(self, size: int) -> float:
         """Return the arrival time of `size` bytes sent now. Later changes to the path do not affect it."""
         at = now()
-        if not self.hindrances:
+        if not self.impairments:
             return at
-        impairment = combine(self.hindrances.values())
+        impairment = combine(self.impairments.values())
         if impairment.bytes_per_s:
             at = self._free_at = max(at, self._free_at) + size / impairment.bytes_per_s
         self.delayed_bytes += size

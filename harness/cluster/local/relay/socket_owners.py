@@ -10,7 +10,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
-from raftstorm.harness.cluster.local.run_processes import look, marked
+from raftstorm.harness.cluster.local.run_processes import run_process, run_processes
 
 Address = tuple[str, int]
 
@@ -27,7 +27,7 @@ _TABLE: Final = "/proc/net/tcp"
 _INODE_COLUMN: Final = 9
 
 
-class Owners:
+class SocketOwners:
     """Maps sockets to nodes. The servers named in `pid_files` are searched first."""
 
     def __init__(self, folder: str, pid_files: Collection[str]) -> None:
@@ -41,9 +41,9 @@ class Owners:
 
     def _holder(self, inode: int) -> str | None:
         for pid in self._servers():
-            if _holds(pid, inode) and (found := look(pid, self._folder)) is not None:
+            if _holds(pid, inode) and (found := run_process(pid, self._folder)) is not None:
                 return found.node
-        return next((process.node for process in marked(self._folder) if _holds(process.pid, inode)), None)
+        return next((process.node for process in run_processes(self._folder) if _holds(process.pid, inode)), None)
 
     def _servers(self) -> list[int]:
         found = []
@@ -54,11 +54,11 @@ class Owners:
 
 
 def _holds(pid: int, inode: int) -> bool:
-    wanted = f"socket:[{inode}]"
+    target = f"socket:[{inode}]"
     with suppress(OSError):
         for name in os.listdir(f"/proc/{pid}/fd"):
             with suppress(OSError):
-                if os.readlink(f"/proc/{pid}/fd/{name}") == wanted:
+                if os.readlink(f"/proc/{pid}/fd/{name}") == target:
                     return True
     return False
 
@@ -94,9 +94,9 @@ def _inode_from_netlink(local: Address, remote: Address) -> int | None:
 
 
 def _inode_from_proc(local: Address, remote: Address) -> int | None:
-    wanted = f" {_proc_format(local)} {_proc_format(remote)} "
+    target = f" {_proc_format(local)} {_proc_format(remote)} "
     with open(_TABLE, encoding="ascii") as table:
-        row = next((row for row in table if wanted in row), None)
+        row = next((row for row in table if target in row), None)
     return int(row.split()[_INODE_COLUMN]) if row is not None else None
 
 

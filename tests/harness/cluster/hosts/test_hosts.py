@@ -50,7 +50,7 @@ def name() -> str:
 
 @asynccontextmanager
 async def up(path: str, name: str, **options: object) -> AsyncIterator[HostsCluster]:
-    cluster = HostsCluster(name, read_inventory(path), demands=SYSTEM.demands(), **options)  # type: ignore[arg-type]
+    cluster = HostsCluster(name, read_inventory(path), prerequisites=SYSTEM.prerequisites(), **options)  # type: ignore[arg-type]
     await cluster.up()
     try:
         yield cluster
@@ -78,7 +78,7 @@ def test_up_and_down_leaves_nothing(machines: Hosts, name: str, user: str, needs
     async def main() -> None:
         async with up(machines.inventory(user=user), name, needs=needs) as cluster:
             world = await start(cluster)
-            able = cluster.able(world, SYSTEM)
+            able = cluster.capabilities(world, SYSTEM)
             assert (able.network is not None) == ("network" in needs)
             assert able.processes is not None
             assert able.clocks is not None
@@ -106,7 +106,7 @@ def test_partitions_use_only_the_runs_chains(machines: Hosts, name: str) -> None
     async def main() -> None:
         async with up(machines.inventory(), name, needs=NETWORK) as cluster:
             world = await start(cluster)
-            network = cluster.able(world, SYSTEM).network
+            network = cluster.capabilities(world, SYSTEM).network
             assert network is not None
             fault = "a-fault-of-a-long-name-given-by-a-person"
             cut = await network.cut(fault, [Link("h2", "h1"), Link("h1", "h2")])
@@ -134,7 +134,7 @@ def test_a_host_takes_one_run_at_a_time(machines: Hosts, name: str) -> None:
     async def main() -> None:
         async with up(path, name) as cluster:
             await start(cluster)
-            refused = rf"Host h1 \(127\.0\.0\.1\) is in use by the run {name} of \S+@\S+, since .*: wait for it, or"
+            refused = rf"Host h1 \(127\.0\.0\.1\) is in use by the run {name} of \S+@\S+, since .*: wait, or"
             with pytest.raises(CannotRun, match=refused):
                 async with up(path, f"{name}-2"):
                     pass
@@ -154,13 +154,13 @@ def test_leftovers_of_a_dead_harness_are_removed(
     said: list[str] = []
 
     async def left(suffix: str) -> None:
-        cluster = HostsCluster(name + suffix, read_inventory(path), demands=SYSTEM.demands(), keep=keep)
+        cluster = HostsCluster(name + suffix, read_inventory(path), prerequisites=SYSTEM.prerequisites(), keep=keep)
         await cluster.up()
         await start(cluster)
         await asyncio.gather(*(node.control.close() for node in cluster.nodes))  # type: ignore[attr-defined]
 
     async def next_run() -> None:
-        async with up(path, f"{name}-2", say=said.append):
+        async with up(path, f"{name}-2", notify=said.append):
             pass
 
     asyncio.run(left(""))
@@ -185,7 +185,7 @@ def test_running_commands_of_a_dead_harness_are_killed(machines: Hosts, name: st
     path, before, machine = machines.inventory(user=SUDOER), machines.states(), machines.machines[0]
 
     async def main() -> None:
-        cluster = HostsCluster(name, read_inventory(path), demands=SYSTEM.demands())
+        cluster = HostsCluster(name, read_inventory(path), prerequisites=SYSTEM.prerequisites())
         await cluster.up()
         control = cluster.nodes[0].control
         under_way = asyncio.ensure_future(control.run("touch /run/early; sleep 300; touch /run/late", timeout_s=300))
@@ -204,7 +204,7 @@ def test_another_host_key_is_refused(machines: Hosts, name: str) -> None:
     path = Path(machines.inventory(name="changed.toml"))
     path.write_text(path.read_text().replace(public_text(machines.machines[1].host_key), public_text(generate())))
     sentence = (
-        r"Node h2 could not be controlled: 127\.0\.0\.1 port \d+ shows the host key ecdsa-\S+ SHA256:\S+, but the known"
+        r"Node h2 could not be controlled: 127\.0\.0\.1 port \d+ presents the host key ecdsa-\S+ SHA256:\S+, but the"
     )
     with pytest.raises(ControlError, match=sentence):
         asyncio.run(HostsCluster(name, read_inventory(str(path))).up())
@@ -293,7 +293,7 @@ def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) 
     async def main() -> None:
         async with up(machines.inventory(), f"{name}-{'long' * 20}", needs={"packets", "processes"}) as cluster:
             world = await start(cluster)
-            able = cluster.able(world, SYSTEM)
+            able = cluster.capabilities(world, SYSTEM)
             assert able.network is None
             assert able.packets is not None
             there = [Link("h2", "h1")]
@@ -355,7 +355,7 @@ def test_ssh_agent_keys(machines: Hosts, name: str, tmp_path: Path, monkeypatch:
     with pytest.raises(CannotRun, match="there is no SSH agent that holds one"):
         asyncio.run(main())
     monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "gone"))
-    with pytest.raises(CannotRun, match=r"The SSH agent does not answer \(No such file or directory\): start it, or"):
+    with pytest.raises(CannotRun, match=r"The SSH agent does not respond \(No such file or directory\): start it, or"):
         asyncio.run(main())
     with ssh_agent(tmp_path) as address:
         monkeypatch.setenv("SSH_AUTH_SOCK", address)

@@ -32,7 +32,7 @@ def test_defaults(tmp_path: Path) -> None:
     [host] = read(tmp_path, N1 + PINNED).hosts
     assert (host.user, host.port, host.become, host.as_root) == ("root", 22, "none", True)
     assert (host.peer_address, host.peer_port) == ("10.0.0.1", 7000)
-    assert (host.client_host, host.client_reached_port, host.client_port) == ("10.0.0.1", 8000, 8000)
+    assert (host.client_host, host.client_host_port, host.client_port) == ("10.0.0.1", 8000, 8000)
     assert (host.host_keys, host.client_key, host.folder) == ((HOST_KEY,), None, None)
 
 
@@ -49,7 +49,7 @@ def test_hosts_override_top_level_settings(tmp_path: Path) -> None:
     assert first.client_key == CLIENT_KEY
     assert first.key_path == str(tmp_path / "id")
     assert (second.user, second.as_root, second.port) == ("ann", False, 22)
-    assert (second.peer_address, second.client_host, second.client_reached_port) == ("192.168.0.2", "127.0.0.1", 49153)
+    assert (second.peer_address, second.client_host, second.client_host_port) == ("192.168.0.2", "127.0.0.1", 49153)
     assert inventory.first(1).as_root
 
 
@@ -65,7 +65,7 @@ def test_hosts_override_top_level_settings(tmp_path: Path) -> None:
 )
 def test_client_addresses(tmp_path: Path, address: str, reached: tuple[str, int]) -> None:
     [host] = read(tmp_path, f'{N1}{PINNED}client-address = "{address}"').hosts
-    assert (host.client_host, host.client_reached_port) == reached
+    assert (host.client_host, host.client_host_port) == reached
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
         (f'{N1}host-key = "ssh-ed25519 AAAA"', "'host-key' takes a line like 'ssh-ed25519 AAAA...'"),
         (f'{N1}known-hosts = "nowhere"', "nowhere cannot be read: No such file or directory."),
         (f'{N1}{PINNED}key = "nowhere"', "nowhere cannot be read: No such file or directory."),
-        (f'{N1}{PINNED}key = "hosts.toml"', "hosts.toml is not a private key that SSH knows."),
+        (f'{N1}{PINNED}key = "hosts.toml"', "hosts.toml is not a supported private key."),
         (f"{N1}{PINNED}{N1}{PINNED}", "at [[host]] 2 (line 5): it has the same name as [[host]] 1 (line 1), n1."),
         (
             f'{N1}{PINNED}{N2}{PINNED}peer-address = "10.0.0.1"',
@@ -145,7 +145,7 @@ def test_invalid_inventories(tmp_path: Path, text: str, sentence: str) -> None:
 
 def test_system_known_hosts_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path / "nobody"))
-    monkeypatch.setattr(keys, "FURTHER", (str(tmp_path / "ssh_known_hosts"),))
+    monkeypatch.setattr(keys, "OTHER_KNOWN_HOSTS", (str(tmp_path / "ssh_known_hosts"),))
     (tmp_path / "ssh_known_hosts").write_text(f"10.0.0.1 {public_text(HOST_KEY)}\n")
     assert read(tmp_path, N1).hosts[0].host_keys == (HOST_KEY,)
     with pytest.raises(BadInput, match=r"there is no host key of 10\.0\.0\.2 port 22 in .*nobody/\.ssh/known_hosts"):
@@ -183,7 +183,7 @@ def test_documented_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     assert first.host_keys == second.host_keys == (HOST_KEY,)
     assert (second.user, second.become, second.folder) == ("storm", "sudo", "/srv/raftstorm")
     assert (third.port, third.peer_address, third.host_keys[0].get_name()) == (2222, "10.0.0.13", "ssh-ed25519")
-    assert (third.client_host, third.client_reached_port) == ("203.0.113.7", 18000)
+    assert (third.client_host, third.client_host_port) == ("203.0.113.7", 18000)
 
 
 def test_missing_file() -> None:

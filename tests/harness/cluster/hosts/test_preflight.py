@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness.cluster.faketime import faketime_machine
 from raftstorm.harness.cluster.hosts.inventory import Host
-from raftstorm.harness.cluster.hosts.preflight import BASE_OF_ROOT, base_of, check, look
+from raftstorm.harness.cluster.hosts.preflight import ROOT_BASE, base_directory, check, query_host
 from raftstorm.harness.control.keys import generate
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import CommandResult
@@ -31,7 +31,7 @@ def host(user: str = "root", become: str = "none", folder: str | None = None) ->
         peer_port=7000,
         client_port=8000,
         client_host="10.0.0.1",
-        client_reached_port=8000,
+        client_host_port=8000,
         folder=folder,
     )
 
@@ -55,17 +55,17 @@ def printed(tools: list[str] = TOOLS, **others: str) -> str:
 
 def examined(out: str, there: Host, *, packet_filter: bool = True) -> str:
     """The base folder."""
-    facts = asyncio.run(look(Says(0, out, ""), there, DEMANDS, packet_filter=packet_filter))  # type: ignore[arg-type]
+    facts = asyncio.run(query_host(Says(0, out, ""), there, DEMANDS, packet_filter=packet_filter))  # type: ignore[arg-type]
     check(facts, there)
-    return base_of(facts, there)
+    return base_directory(facts, there)
 
 
 def test_complete_host_passes() -> None:
-    assert examined(printed(), host()) == BASE_OF_ROOT
+    assert examined(printed(), host()) == ROOT_BASE
     assert examined(printed(python="3.14"), host(folder="/srv/storm")) == "/srv/storm"
-    assert examined(printed(), host("ann", "sudo")) == BASE_OF_ROOT
+    assert examined(printed(), host("ann", "sudo")) == ROOT_BASE
     assert examined(printed(uid="1000", home="/home/ann"), host("ann")) == "/home/ann/.raftstorm"
-    assert examined(printed(TOOLS[:-2]), host("ann"), packet_filter=False) == BASE_OF_ROOT
+    assert examined(printed(TOOLS[:-2]), host("ann"), packet_filter=False) == ROOT_BASE
 
 
 @pytest.mark.parametrize(
@@ -91,4 +91,4 @@ def test_all_missing_prerequisites_are_reported(out: str, there: Host, sentence:
 def test_sudo_that_asks_for_a_password() -> None:
     sentence = r"Host n1 \(10\.0\.0\.1\) does not run commands as root by sudo of ann: sudo: a password is required"
     with pytest.raises(CannotRun, match=sentence):
-        asyncio.run(look(Says(1, "", "sudo: a password is required\n"), host("ann", "sudo")))  # type: ignore[arg-type]
+        asyncio.run(query_host(Says(1, "", "sudo: a password is required\n"), host("ann", "sudo")))  # type: ignore[arg-type]

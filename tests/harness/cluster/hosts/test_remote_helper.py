@@ -200,7 +200,7 @@ def test_devices_of_version_0_1_0_are_removed(base: str, asked: bool, monkeypatc
     program, outside = state / "packets.pyz", Path(base).parent / "told"
     program.write_text("import sys; sys.exit('ip: no')")
     if asked:
-        with pytest.raises(OSError, match="devices that hinder packets: ip: no"):
+        with pytest.raises(OSError, match="packet fault devices: ip: no"):
             remote_helper.release(base, text)
         assert remote_helper.held(base) == text
     told = f"open({str(outside)!r}, 'w').write(' '.join(sys.argv[1:]))"

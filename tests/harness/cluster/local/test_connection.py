@@ -10,14 +10,14 @@ from random import Random
 
 import pytest
 
-from raftstorm.harness.cluster.local.relay.connection import Connection, Patience, Side
+from raftstorm.harness.cluster.local.relay.connection import Connection, SendTimeout, Side
 from raftstorm.harness.cluster.local.relay.paths import Path
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.node_image.runtime.links import USER_TIMEOUT_S
 
 HOST = "127.0.0.1"
 SOON_S = 10.0
-SHORT = Patience(0.05)
+SHORT = SendTimeout(0.05)
 
 
 class Watched(Path):
@@ -34,7 +34,7 @@ class Watched(Path):
 class Wire:
     """A client, the relay's part, and a server that it dials."""
 
-    there: Watched = field(default_factory=Watched)
+    forward: Watched = field(default_factory=Watched)
     back: Watched = field(default_factory=Watched)
     open: set[Connection] = field(default_factory=set)
     accepted: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = field(default_factory=asyncio.Queue)
@@ -45,7 +45,7 @@ class Wire:
 
 
 @asynccontextmanager
-async def wire(patience: Patience) -> AsyncIterator[Wire]:
+async def wire(patience: SendTimeout) -> AsyncIterator[Wire]:
     made = Wire()
     loop = asyncio.get_running_loop()
     server = await asyncio.start_server(lambda reader, writer: made.accepted.put_nowait((reader, writer)), HOST, 0)
@@ -53,12 +53,12 @@ async def wire(patience: Patience) -> AsyncIterator[Wire]:
 
     async def dial_target(connection: Connection) -> None:
         await loop.create_connection(lambda: connection.target, *server.sockets[0].getsockname())
-        connection.there.pump()
+        connection.forward.pump()
 
     def arrived(side: Side) -> None:
         connection = Connection(
             side,
-            made.there,
+            made.forward,
             made.back,
             lambda connection: dialling.add(asyncio.ensure_future(dial_target(connection))),
             made.open.discard,
@@ -83,15 +83,15 @@ async def wire(patience: Patience) -> AsyncIterator[Wire]:
 
 def test_held_data_arrives_after_healing() -> None:
     async def main() -> None:
-        async with wire(Patience()) as made:
+        async with wire(SendTimeout()) as made:
             _, client = await made.dial()
             reader, server = await made.accepted.get()
-            made.there.cut("f1")
+            made.forward.cut("f1")
             client.write(b"one, ")
-            await made.there.held.wait()
+            await made.forward.held.wait()
             client.write(b"two")
             client.write_eof()
-            made.there.heal("f1")
+            made.forward.heal("f1")
             assert await reader.read() == b"one, two"
             server.close()
             client.close()
@@ -106,7 +106,7 @@ def test_held_data_is_lost_after_the_send_timeout() -> None:
         async with wire(SHORT) as made:
             answers, client = await made.dial()
             reader, server = await made.accepted.get()
-            made.there.cut("f1")
+            made.forward.cut("f1")
             client.write(b"lost")
             with pytest.raises(ConnectionResetError):
                 await answers.read()
@@ -114,7 +114,7 @@ def test_held_data_is_lost_after_the_send_timeout() -> None:
             server.write(b"into the void")
             await server.drain()
             assert not hearing.done()
-            made.there.heal("f1")
+            made.forward.heal("f1")
             with pytest.raises(ConnectionResetError):
                 await hearing
             assert not made.open
@@ -127,12 +127,12 @@ def test_held_data_is_lost_after_the_send_timeout() -> None:
 def test_timed_out_connect_never_reaches_the_target() -> None:
     async def main() -> None:
         async with wire(SHORT) as made:
-            made.there.cut("f1")
+            made.forward.cut("f1")
             answers, client = await made.dial()
             with pytest.raises(ConnectionResetError):
                 await answers.read()
             assert not made.open
-            made.there.heal("f1")
+            made.forward.heal("f1")
             client.close()
             _, second = await made.dial()
             reader, server = await made.accepted.get()

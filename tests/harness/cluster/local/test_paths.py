@@ -26,19 +26,19 @@ def path(monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_delays_add_up_and_the_lowest_bandwidth_wins(path: Path) -> None:
     assert path.arrives_at(1000) == 100.0
-    path.hinder("f1", Impairment(delay_s=0.5))
-    path.hinder("f2", Impairment(delay_s=0.25, bytes_per_s=1000.0))
-    path.hinder("f3", Impairment(bytes_per_s=500.0))
+    path.impair("f1", Impairment(delay_s=0.5))
+    path.impair("f2", Impairment(delay_s=0.25, bytes_per_s=1000.0))
+    path.impair("f3", Impairment(bytes_per_s=500.0))
     assert path.arrives_at(1000) == 100.0 + 2.0 + 0.75
     assert path.arrives_at(500) == 100.0 + 3.0 + 0.75, "it waits until what came before is through"
     assert path.delayed_bytes == 1500
     for fault in ("f1", "f2", "f3"):
-        path.calm(fault)
+        path.remove_impairment(fault)
     assert path.arrives_at(1000) == 100.0
 
 
 def test_jitter_varies_the_delay(path: Path) -> None:
-    path.hinder("f1", Impairment(delay_s=0.2, jitter_s=0.1))
+    path.impair("f1", Impairment(delay_s=0.2, jitter_s=0.1))
     late = {path.arrives_at(1) - 100.0 for _ in range(100)}
     assert 0.1 <= min(late) < 0.15
     assert 0.25 < max(late) <= 0.3
@@ -49,10 +49,10 @@ def test_a_path_is_open_when_nothing_closes_it(path: Path) -> None:
     path.waiting.add(lambda: woken.append(path.open))
     path.cut("f1")
     path.cut("f2")
-    path.hinder("f3", Impairment(clogged=True))
+    path.impair("f3", Impairment(clogged=True))
     path.hold(7, dial=True)
     assert (path.cuts["f1"].bytes, path.cuts["f2"].dials) == (7, 1)
-    for lift in (lambda: path.heal("f1"), lambda: path.heal("f2"), lambda: path.calm("f3")):
+    for lift in (lambda: path.heal("f1"), lambda: path.heal("f2"), lambda: path.remove_impairment("f3")):
         assert not path.open
         lift()
     assert path.open
@@ -64,7 +64,7 @@ def test_packet_level_impairments_are_rejected() -> None:
     packets = LocalPackets(RealWorld(1), [], nobody, {})
     evidence = asyncio.run(packets.impair("f1", [Link("n1", "n2")], Impairment(loss=0.1, corrupt=0.2, delay_s=1.0)))
     assert not evidence.effective
-    assert "they have no loss and corrupt" in str(evidence.reason)
+    assert "do not support loss and corrupt" in str(evidence.reason)
 
 
 def test_local_runs_use_only_supported_variants() -> None:

@@ -13,7 +13,7 @@ from raftstorm.harness.errors import CannotRun
 
 def test_port_stays_reserved_across_restarts() -> None:
     mine = Ports()
-    port = mine.take()
+    port = mine.reserve()
     for _ in range(2):
         with socket.create_server((HOST, port)), pytest.raises(OSError, match="in use"):
             socket.create_server((HOST, port))
@@ -28,4 +28,4 @@ def test_port_stays_reserved_across_restarts() -> None:
 def test_port_exhaustion_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "_bind", lambda port: None)
     with pytest.raises(CannotRun, match=r"No port is free on .* between 10000 and"):
-        Ports().take()
+        Ports().reserve()

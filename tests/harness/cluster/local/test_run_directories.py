@@ -13,7 +13,7 @@ import pytest
 
 from raftstorm.harness.cluster import cleanup
 from raftstorm.harness.cluster.local import run_directories
-from raftstorm.harness.cluster.local.run_processes import NODE, RUN, RunProcess, look, marked
+from raftstorm.harness.cluster.local.run_processes import NODE, RUN, RunProcess, run_process, run_processes
 from raftstorm.harness.errors import CannotRun
 
 DEAD = "nowhere/0/0"
@@ -83,13 +83,13 @@ def test_clean_without_an_engine(
 
 def test_only_the_runs_processes_are_killed(process: subprocess.Popen[str]) -> None:
     crashed, other = left_behind("crashed"), left_behind("crashed-too")
-    assert list(marked(str(crashed))) == [RunProcess(process.pid, "n1")]
-    assert list(marked(str(other))) == []
+    assert list(run_processes(str(crashed))) == [RunProcess(process.pid, "n1")]
+    assert list(run_processes(str(other))) == []
     assert run_directories.remove(other) == []
     assert process.poll() is None
     assert run_directories.remove(crashed) == [process.pid]
     assert process.wait() == -9
-    assert look(process.pid, str(crashed)) is None
+    assert run_process(process.pid, str(crashed)) is None
 
 
 def test_foreign_directory_is_rejected(tmp_path: Path) -> None:
@@ -102,7 +102,7 @@ def test_foreign_directory_is_rejected(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(not Path("/dev/shm").is_mount(), reason="no folder here is known to be in memory")
 def test_tmpfs_is_avoided_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert (run_directories.in_memory(Path("/dev/shm")), run_directories.in_memory(Path("/proc"))) == (True, False)
+    assert (run_directories.on_tmpfs(Path("/dev/shm")), run_directories.on_tmpfs(Path("/proc"))) == (True, False)
     monkeypatch.setattr(tempfile, "tempdir", "/dev/shm")
     monkeypatch.delenv("TMPDIR", raising=False)
     assert base().parent == Path("/var/tmp")

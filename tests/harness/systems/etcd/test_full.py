@@ -16,9 +16,9 @@ from raftstorm.harness.cluster.local.ports import HOST, Ports
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.calls import Calls
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.keys import RANGE
+from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 
@@ -36,7 +36,7 @@ READY_S = 20.0
 def etcd(folder: Path, quota_bytes: int) -> Iterator[Node]:
     """One member, which writes down every entry by itself, so that it knows at once how full it is."""
     ports = Ports()
-    client, peer = (ports.take() for _ in range(2))
+    client, peer = (ports.reserve() for _ in range(2))
     clients, peers = f"http://{HOST}:{client}", f"http://{HOST}:{peer}"
     command = ["etcd", "--name", "n1", "--data-dir", str(folder / "data"), "--initial-cluster", f"n1={peers}"]
     command += ["--listen-client-urls", clients, "--advertise-client-urls", clients]
@@ -99,9 +99,9 @@ async def wait_ready(world: World, node: Node) -> None:
 
 async def keys(world: World, node: Node) -> set[str]:
     """Those that there are, and of a lock the name."""
-    calls = Calls(world, node, timeout_s=10.0)
+    calls = Requester(world, node, timeout_s=10.0)
     try:
-        pairs = wire.several(await calls.call(RANGE, {**wire.prefix("k"), "keys_only": True}), "kvs")
+        pairs = wire.messages(await calls.call(RANGE, {**wire.prefix("k"), "keys_only": True}), "kvs")
         return {wire.key_of(pair).split("/")[0] for pair in pairs}
     finally:
         calls.close()

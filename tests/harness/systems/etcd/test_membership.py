@@ -15,10 +15,10 @@ from raftstorm.harness.system import Status
 from raftstorm.harness.systems.etcd.keys import DELETE
 from raftstorm.harness.systems.etcd.membership import (
     ADD,
-    HAND_OVER,
-    PATIENCE_S,
+    PROGRESS_TIMEOUT_S,
     PROMOTE,
     REMOVE,
+    TRANSFER,
     EtcdMembership,
     peer_url,
 )
@@ -73,7 +73,7 @@ class Members:
         elif path == PROMOTE:
             assert self.runs[named[int(told["ID"])]] == int(told["ID"])
             self.learner = None
-        elif path == HAND_OVER:
+        elif path == TRANSFER:
             self.leader = named[int(told["targetID"])]
         return done(1, members=[self._member(node) for node in self.nodes if node.name in self.ids])
 
@@ -135,7 +135,7 @@ def test_one_by_one_until_one_is_left() -> None:
     """The leader goes last, and hands over to the one that stays."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n1", "n2"])))
-    assert cluster.asked == [REMOVE, HAND_OVER, REMOVE]
+    assert cluster.asked == [REMOVE, TRANSFER, REMOVE]
     assert (cluster.leader, list(cluster.ids)) == ("n3", ["n3"])
     effective(cluster.run(cluster.membership.restore("f1")))
     assert cluster.joined == [("n1", ["n1", "n3"]), ("n2", list(NAMES))]
@@ -193,7 +193,7 @@ def test_slow_server_starts() -> None:
     """Patience is for when nothing is done: a server's start alone may take longer."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
-    cluster.troubles[PROMOTE], cluster.starts_s = [BEHIND] * 3, PATIENCE_S + 1
+    cluster.troubles[PROMOTE], cluster.starts_s = [BEHIND] * 3, PROGRESS_TIMEOUT_S + 1
     effective(cluster.run(cluster.membership.restore("f1")))
     assert cluster.joined == [("n2", list(NAMES))]
 
@@ -217,7 +217,7 @@ def test_a_learner_that_exits_is_added_again() -> None:
 def test_leadership_transfer() -> None:
     cluster = Members()
     assert effective(cluster.run(cluster.membership.transfer("n3"))) == {"leader": "n3", "term": 4}
-    assert cluster.run(cluster.membership.transfer("n3")).reason == "n3 leads already"
+    assert cluster.run(cluster.membership.transfer("n3")).reason == "n3 is already the leader"
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
     assert "n2 is not a member" in str(cluster.run(cluster.membership.transfer("n2")).reason)
 
@@ -232,4 +232,4 @@ def test_without_a_leader() -> None:
     ):
         evidence = cluster.run(trying)
         assert not evidence.effective
-        assert "nobody leads" in str(evidence.reason)
+        assert "there is no leader" in str(evidence.reason)

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
 from raftstorm.harness.systems.etcd.client import EtcdSession
-from raftstorm.harness.systems.etcd.errors import MEANINGS
+from raftstorm.harness.systems.etcd.errors import CLASSIFICATIONS
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.etcd.fake import (
     CLOSE,
@@ -73,12 +73,12 @@ def test_responses(call: Call, answer: Any, outcome: Any) -> None:
     assert ask(world, call) == [outcome]
 
 
-@pytest.mark.parametrize("message", MEANINGS)
+@pytest.mark.parametrize("message", CLASSIFICATIONS)
 @pytest.mark.parametrize("call", [WRITE, CAS], ids=["write", "cas"])
 def test_every_error_of_the_table(call: Call, message: str) -> None:
     world = VirtualWorld()
     FakeEtcd(world, [Error(message)])
-    reason, kind = MEANINGS[message]
+    reason, kind = CLASSIFICATIONS[message]
     assert ask(world, call) == [(kind, reason)]
 
 
@@ -98,7 +98,7 @@ def test_every_error_of_the_table(call: Call, message: str) -> None:
 )
 def test_key_error_classifications(message: str, definite: bool) -> None:
     """Each was looked up in etcd's source: whether it can be said after a proposal was handed to raft."""
-    assert issubclass(MEANINGS[message].kind, Definite) is definite
+    assert issubclass(CLASSIFICATIONS[message].kind, Definite) is definite
 
 
 @pytest.mark.parametrize(

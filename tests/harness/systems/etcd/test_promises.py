@@ -96,7 +96,7 @@ async def changes(site: Site) -> None:
 
 @here
 def test_its_members_leave_and_come_back() -> None:
-    with on_one_local(system="etcd", names=NAMES[:3], frail_disks=False) as do:
+    with on_one_local(system="etcd", names=NAMES[:3], faulty_disks=False) as do:
         do(changes)
 
 

@@ -12,7 +12,7 @@ from raftstorm.harness.node import CommandResult, Node
 
 pytest.importorskip("pamqp")
 
-from raftstorm.harness.systems.rabbitmq.status import Told, ask_status
+from raftstorm.harness.systems.rabbitmq.status import QueueStatus, query_status
 
 
 class Says:
@@ -31,16 +31,16 @@ class Says:
 @pytest.mark.parametrize(
     ("printed", "told"),
     [
-        ('{ok, "leader 3 17 n1@10.0.0.1"}', Told("leader", 3, 17, "n1")),
-        ('{ok, "follower 3 17 n2@10.0.0.2"}', Told("follower", 3, 17, "n2")),
-        ('{ok, "pre_vote 3 17 none"}', Told("pre_vote", 3, 17, None)),
-        ('{ok, "joining 0 2 none"}', Told("joining", 0, 2, None)),
+        ('{ok, "leader 3 17 n1@10.0.0.1"}', QueueStatus("leader", 3, 17, "n1")),
+        ('{ok, "follower 3 17 n2@10.0.0.2"}', QueueStatus("follower", 3, 17, "n2")),
+        ('{ok, "pre_vote 3 17 none"}', QueueStatus("pre_vote", 3, 17, None)),
+        ('{ok, "joining 0 2 none"}', QueueStatus("joining", 0, 2, None)),
         ("{error, {{badmatch, false}, []}}", None),
         ("", None),
         (None, None),
     ],
 )
-def test_status(printed: str | None, told: Told | None) -> None:
+def test_status(printed: str | None, told: QueueStatus | None) -> None:
     control: Any = Says(printed)
     node = Node(name="n1", host="127.0.0.1", port=1, peer_address="10.0.0.1:7000", control=control)
-    assert asyncio.run(ask_status(node, 1.0)) == told
+    assert asyncio.run(query_status(node, 1.0)) == told

@@ -11,14 +11,14 @@ import pytest
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Answer, Definite, Indefinite
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.harness.systems.raft.client import RaftKeyValue
+from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world import Connection
 from raftstorm.harness.world.virtual import VirtualWorld
 
 HELLO = {"hello": "raftstorm", "node": "n1", "version": 1, "applied": 9}
 CLOSE, SILENCE = "close", "silence"
 
-Call = Callable[[RaftKeyValue], Coroutine[Any, Any, Answer]]
+Call = Callable[[RaftSession], Coroutine[Any, Any, Answer]]
 WRITE: Call = lambda kv: kv.write("k", 5)  # noqa: E731
 READ: Call = lambda kv: kv.read("k", mode="sequential", min_index=7)  # noqa: E731
 CAS: Call = lambda kv: kv.cas("k", 5, 6)  # noqa: E731
@@ -176,7 +176,7 @@ def test_a_node_that_died_meanwhile_is_a_definite_failure() -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}])
 
-    async def dies(session: RaftKeyValue) -> Answer:
+    async def dies(session: RaftSession) -> Answer:
         fake.server.close()
         await world.sleep(1.0)
         return await session.write("k", 6)

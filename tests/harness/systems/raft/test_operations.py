@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
-from raftstorm.harness.systems.raft.client import RaftKeyValue
+from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.raft.test_client import HELLO, SILENCE, FakeNode, ask, refusal
 
-Call = Callable[[RaftKeyValue], Coroutine[Any, Any, Answer]]
+Call = Callable[[RaftSession], Coroutine[Any, Any, Answer]]
 
 READ = {"op": "read", "key": "k", "mode": "stale", "min_index": 3, "timeout_s": 2.0}
 STALE: dict[str, Any] = {"mode": "stale", "min_index": 3}
@@ -85,7 +85,7 @@ def test_a_numbered_command_is_sent_again_as_it_was() -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}, {"ok": True, "index": 12}, {"ok": True, "index": 13}])
 
-    async def twice(session: RaftKeyValue) -> Answer:
+    async def twice(session: RaftSession) -> Answer:
         number = await session.next_number()
         assert number == CommandId("c-1", 1, 9)
         for _ in range(2):
@@ -101,7 +101,7 @@ def test_a_command_in_a_session_of_its_own() -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}, {"ok": True, "index": 13}])
 
-    async def alone(session: RaftKeyValue) -> Answer:
+    async def alone(session: RaftSession) -> Answer:
         assert await session.next_number("x") == CommandId("x", 1, 9)
         await session.enqueue("k", 1)
         return await session.numbered(await session.next_number("y")).enqueue("k", 2)
@@ -115,7 +115,7 @@ def test_without_a_node_there_is_no_number(greeting: Any, word: str) -> None:
     world = VirtualWorld()
     FakeNode(world, [], greeting)
 
-    async def number(session: RaftKeyValue) -> Any:
+    async def number(session: RaftSession) -> Any:
         return await session.next_number()
 
     assert ask(world, number) == [(Definite, word)]

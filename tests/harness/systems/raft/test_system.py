@@ -17,7 +17,7 @@ from raftstorm.harness.node.bundle import node_files, shipped_source
 from raftstorm.harness.node.layout import IMAGE, Layout, under
 from raftstorm.harness.system import Bug
 from raftstorm.harness.systems.raft import SYSTEM
-from raftstorm.harness.systems.raft.source import bugs_of
+from raftstorm.harness.systems.raft.source import read_bugs
 from raftstorm.harness.world.virtual import VirtualWorld
 
 DONE = CommandResult(0, "", "")
@@ -144,7 +144,7 @@ def test_bugs_are_those_of_the_source_in_use(changed: Path) -> None:
     assert shipped["ack-before-sync"].group == "log"
     assert shipped["wall-clock-lease"].found_by == {"nemesis": "clock,partition", "read-mode": "lease"}
     assert shipped["cut-at-every-append"].simulator_only is not None
-    assert bugs_of(changed) == {}
+    assert read_bugs(changed) == {}
     (changed / "bugs.py").write_text(
         "from __future__ import annotations\nfrom dataclasses import dataclass\n\n"
         "@dataclass\nclass Bug:\n    description: str\n\nBUGS = {'own': Bug('of its own')}\n"
@@ -153,7 +153,7 @@ def test_bugs_are_those_of_the_source_in_use(changed: Path) -> None:
     SYSTEM.check({"source": str(changed), "bug": "own"})
     (changed / "bugs.py").write_text("BUGS = 1 / 0\n")
     with pytest.raises(BadInput, match="ZeroDivisionError"):
-        bugs_of(changed)
+        read_bugs(changed)
 
 
 def test_sources_are_python_files_alone(changed: Path) -> None:

@@ -98,7 +98,7 @@ async def exercise(cluster: ComposeCluster) -> None:
         node.resolve("localhost", 8080)
 
     system: Any = HttpSystem()
-    faults: Any = cluster.able(RealWorld(1), system)
+    faults: Any = cluster.capabilities(RealWorld(1), system)
     assert (await faults.processes.pause(["db"])).effective
     assert get(main, timeout_s=0.3) is None, "the wrapper's child must be paused too"
     assert get(node.client_endpoint(8081)), "the sidecar is not part of the server"

@@ -17,7 +17,7 @@ from raftstorm.harness.world import Disconnected, World
 from raftstorm.harness.world.sync import Lock
 
 
-class Session:
+class SessionBase:
     """The state shared by the key, lock and watch mixins of `EtcdSession`."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float, session: str) -> None:
@@ -25,13 +25,13 @@ class Session:
         self._world = world
         self._node = node
         self._timeout_s = timeout_s
-        self._calls = Calls(world, node, timeout_s=timeout_s)
+        self._requester = Requester(world, node, timeout_s=timeout_s)
 
     def close(self) -> None:
-        self._calls.close()
+        self._requester.close()
 
 
-class Calls:
+class Requester:
     """Serialises requests over one connection, which is opened on demand and reopened after a failure."""
 
     def __init__(self, world: World, node: Node, *, timeout_s: float) -> None:
@@ -60,7 +60,7 @@ class Calls:
         return await connection.receive()
 
     async def _send(self, path: str, request: Mapping[str, Any] | None) -> EtcdConnection:
-        """Uses the open connection, or a new one if that is known to be broken and nothing was sent."""
+        """Send on the open connection, or on a new one if it is known to be broken."""
         if self._connection is not None and self._connection.alive:
             try:
                 self._connection.send(path, request)
