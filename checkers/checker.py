@@ -46,7 +46,7 @@ class Budget:
     map: Callable[[Callable[[Any], Any], Iterable[Any]], Iterator[Any]] = serial_map
     """Order-preserving map over independent items; function and items must pickle."""
 
-    report_progress: Callable[[int, int], None] = lambda done, total: None
+    report_progress: Callable[[int, int], None] = lambda done, of: None
     """Progress callback for work done without `map`. It receives the number of finished parts and their total."""
 
     def spend(self) -> None:

@@ -35,7 +35,16 @@ from raftstorm.checkers.lines import (
     codes,
     is_null_first_pair,
 )
-from raftstorm.checkers.operation import PENDING, READS, Operation, Table, is_irregular, operation
+from raftstorm.checkers.operation import (
+    PENDING,
+    QUERIES,
+    READS,
+    Operation,
+    Table,
+    has_same_writes,
+    is_irregular,
+    operation,
+)
 
 __all__ = [
     "FAIL",
@@ -137,6 +146,9 @@ class Operations(Table):
         numbers = present[np.argsort(first[present])].tolist()
         return {number: name if isinstance(name := names[number], str) else None for number in numbers}
 
+    def distinct_keys(self) -> set[str | None]:
+        return set(self.key_names().values())
+
     def functions(self) -> set[str]:
         names = self.fs.all()
         return {str(names[number]) for number in np.flatnonzero(np.bincount(self.f)).tolist()}
@@ -145,8 +157,8 @@ class Operations(Table):
         rows = np.flatnonzero(self.outcome == OK)
         positions = self._positions(rows)
         if isinstance(self._source, _Events):
-            read, cas, txn = (self.with_f(*names)[rows] for names in (READS, ["cas"], ["txn"]))
-            positions = positions[txn | self._source.irregular(positions, read, cas)]
+            query, cas, txn = (self.with_f(*names)[rows] for names in (QUERIES, ["cas"], ["txn"]))
+            positions = positions[self._source.irregular(positions, query, cas, txn)]
         return filter(is_irregular, self._source.operations(positions))
 
     def outcomes(self) -> dict[EventType, int]:
@@ -243,10 +255,11 @@ class _Events:
         completions = (events[ended] if ended != NONE else None for ended in ends)
         return map(operation, map(events.__getitem__, self._invoke[positions].tolist()), completions)
 
-    def irregular(self, positions: Column, read: Mask, cas: Mask) -> Mask:
+    def irregular(self, positions: Column, query: Mask, cas: Mask, txn: Mask) -> Mask:
         values, invoke, completion = self._columns.values, self._invoke[positions], self._completion[positions]
         no_response = values.is_null(completion)
-        mask = np.where(read, ~values.is_null(invoke) | no_response, ~no_response & ~values.equal(invoke, completion))
+        mask = np.where(query, ~values.is_null(invoke) | no_response, ~no_response & ~values.equal(invoke, completion))
+        mask[txn] = [not same for same in map(has_same_writes, values.at(invoke[txn]), values.at(completion[txn]))]
         mask |= ~cas & (self._columns.actuals.first[completion] != ABSENT)
         return mask
 

@@ -22,18 +22,25 @@ If a checker runs out of time or memory, or crashes, or if no operation succeede
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Checker, NotOfModel, Recording
 from raftstorm.checkers.errors import BadOption, suggest
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formats import AUTO, UnknownFormat, read
 from raftstorm.checkers.history import READS, History, HistoryError
 from raftstorm.checkers.model_catalog import MODELS, Model, UnknownModel, model_named, resolve_model
 from raftstorm.checkers.model_inference import infer_model
 from raftstorm.checkers.nil_reads import check_both_meanings
-from raftstorm.checkers.responses import has_false_response, normalize_responses
+from raftstorm.checkers.responses import (
+    has_false_response,
+    normalize_responses,
+    unused_input_remarks,
+    validate_transactions,
+)
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.stats import require_success
 from raftstorm.checkers.timestamp_order import check_both_orders
@@ -118,6 +125,8 @@ def check_all(
     checker = checker_for(model, initial=initial, expect=expect)
     initial = model.initial if initial is DEFAULT else initial
     _reject_unknown_operations(history, model)
+    if model.functions:  # a custom model interprets the input itself
+        validate_transactions(history)
     booleans = False
     if model.boolean_checker is not None and has_false_response(history, model.booleans):
         booleans, checker = True, model.boolean_checker(initial)
@@ -139,10 +148,12 @@ def check_all(
             *(run_checker(weak_read_checker(initial), Recording(part), budget(), clock) for part in weak),
         ]
 
-    if not _has_reads(model):
-        return check_both_orders(history, check_once)
     register_initial = initial if model.ignore_nil_reads else None
-    return check_both_orders(history, lambda ordered: check_both_meanings(ordered, register_initial, check_once))
+    check_order = partial(check_both_meanings, initial=register_initial, check=check_once)
+    results = check_both_orders(history, check_order if _has_reads(model) else check_once)
+    if model.functions and (remarks := unused_input_remarks(history)):
+        results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
+    return results
 
 
 def _has_reads(model: Model) -> bool:
@@ -154,7 +165,10 @@ def _normalize(history: History, model: Model, booleans: bool) -> History:
         history = normalize_responses(history, empty=model.empty, booleans=model.booleans, keep_booleans=booleans)
     if history.functions.isdisjoint(model.rewrites):
         return history
-    events = (event for event in history.events if event.f in model.rewrites)
+    events = [event for event in history.events if event.f in model.rewrites]
+    for event in events:
+        if "value" in model.rewrites[event.f] and event.type is EventType.INVOKE and event.value not in (None, ""):
+            raise HistoryError(history.line_of(event.index), f"{event.f} takes no argument; a key belongs in 'key'")
     return history.with_events(msgspec.structs.replace(event, **model.rewrites[event.f]) for event in events)
 
 

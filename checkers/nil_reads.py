@@ -64,10 +64,15 @@ def _blamed(results: Sequence[Result], reads: Sequence[Operation]) -> Operation 
 def _nil_reads(history: History) -> list[Operation]:
     return [
         op
-        for op in history.irregular_operations
-        if (op.f in READS and op.value is None)
-        or (op.f == "txn" and isinstance(op.value, list) and any(map(_is_nil_step, op.value)))
+        for op in (history.operations if "txn" in history.functions else history.irregular_operations)
+        if op.outcome is EventType.OK and _has_nil_read(op)
     ]
+
+
+def _has_nil_read(op: Operation) -> bool:
+    if op.f == "txn":
+        return isinstance(op.value, list) and any(map(_is_nil_step, op.value))
+    return op.f in READS and op.value is None
 
 
 def _is_nil_step(step: Any) -> bool:

@@ -18,6 +18,10 @@ READS: Final = ("read", "get")
 """The operations whose value is their result, even if that is null."""
 
 
+QUERIES: Final = (*READS, "dequeue", "drain", "pop", "generate")
+"""The operations that take no argument and return a value."""
+
+
 class Operation(msgspec.Struct, frozen=True, gc=False):
     """An invocation and its completion.
 
@@ -57,15 +61,25 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
 def is_irregular(op: Operation) -> bool:
     """Returns True for a successful operation other than a simple read or a simply acknowledged update.
 
-    Only these can need the attention of responses.py and nil_reads.py. Transactions always count."""
+    Only these can need the attention of responses.py and nil_reads.py."""
     if op.outcome is not EventType.OK or op.completion is None:
         return False
     argument, response = op.invoke.value, op.completion.value
-    if op.f == "txn" or (op.f != "cas" and op.completion.actual is not msgspec.UNSET):
+    if op.f != "cas" and op.completion.actual is not msgspec.UNSET:
         return True
-    if op.f in READS:
+    if op.f == "txn":
+        return not has_same_writes(argument, response)
+    if op.f in QUERIES:
         return argument is not None or response is None
     return response is not None and (type(response) is not type(argument) or response != argument)
+
+
+def has_same_writes(argument: Any, response: Any) -> bool:
+    """Returns True if a transaction's invocation and completion are lists of steps that differ only in reads."""
+    try:
+        return [step for step in argument if step[0] != "r"] == [step for step in response if step[0] != "r"]
+    except (TypeError, LookupError):
+        return False
 
 
 class Table(Sequence[Operation]):
@@ -77,6 +91,10 @@ class Table(Sequence[Operation]):
     @abstractmethod
     def by_key(self) -> Mapping[str | None, Sequence[Operation]]:
         """Groups the operations by key, in order of first use."""
+
+    @abstractmethod
+    def distinct_keys(self) -> Collection[str | None]:
+        """Returns the keys that occur."""
 
     @abstractmethod
     def functions(self) -> Collection[str]:

@@ -25,7 +25,8 @@ from raftstorm.checkers.formats.records import (
     unused_fields_remark,
 )
 from raftstorm.checkers.formats.timestamps import to_nanoseconds
-from raftstorm.checkers.history import READS, History, HistoryError, reject_null_padding
+from raftstorm.checkers.history import History, HistoryError, reject_null_padding
+from raftstorm.checkers.operation import QUERIES
 from raftstorm.checkers.timestamp_order import note_backward_times
 
 EVENT_NS: Final = 1_000_000
@@ -33,7 +34,7 @@ READ_MODES: Final = frozenset(("linearizable", "lease", "sequential", "stale"))
 TYPES: Final = {str(type_): type_ for type_ in EventType}
 FINAL_READ: Final = "final-read"
 NO_OPERATIONS: Final = "the history has no client operations"
-RETURNING: Final = frozenset((*READS, FINAL_READ, "dequeue", "drain", "pop", "generate"))
+RETURNING: Final = frozenset((*QUERIES, FINAL_READ))
 """The operations that take no argument and return a value."""
 
 

@@ -62,6 +62,7 @@ def decode_standard_lines(data: bytes, **options: Unpack[ReadOptions]) -> Histor
         not sample
         or not INTERPRETED.isdisjoint(unknown)
         or (unknown and all(result is None for result in results))  # the values may be in an unknown field
+        or any(event.f == TRANSACTION and event.key is not None for event in sample)
         or any(f == FINAL_READ or f.startswith(":") for f in functions)
         or (all(event.key is None for event in sample) and any(map(_may_need_unpacking, sample)))
     ):

@@ -52,13 +52,18 @@ class BankFromFile:
         for key, operations in by_key(recording.history.operations).items():
             _BankCheck(self, key, findings, tally).check(operations, budget)
         below = "" if self.negative_allowed else " No account goes below zero."
-        return findings.result(
+        result = findings.result(
             self.name,
             f"Money is conserved: every read of all accounts has the same total.{below}",
             operations=tally["reads"],
             unknown=_unknown_reason(tally),
             **{name: tally[name] for name in ("reads", "transfers", "snapshots_explained", "snapshots_undecided")},
         )
+        if unmatched := tally["unmatched"]:
+            result.details["remark"] = (
+                f"{unmatched:,} reads were not matched to transfers: there are too many to search."
+            )
+        return result
 
 
 def _unknown_reason(tally: Counter[str]) -> str | None:
@@ -100,6 +105,7 @@ class _BankCheck:
             elif self._check_read(read, balances):
                 count = bisect(endpoints, read.returned)
                 self._tally["snapshots_undecided"] += count > MAX_TRANSFERS
+                self._tally["unmatched"] += count > MAX_TRANSFERS and self._initial is not None
                 if count <= MAX_TRANSFERS:
                     self._explain(read, balances, begun[:count])
 
@@ -125,6 +131,7 @@ class _BankCheck:
             return
         explained = _explained(self._initial, balances, begun)
         self._tally["snapshots_undecided" if explained is None else "snapshots_explained"] += explained is not False
+        self._tally["unmatched"] += explained is None
         if explained is False:
             problem = (
                 f"no subset of the {len(begun):,} transfers invoked by then produces that from {value(self._initial)}"

@@ -1,13 +1,15 @@
 """Eventually consistent counters and sets, as in Maelstrom's workloads.
 
-Ordinary reads may be stale. A final read, made after the system has had time to converge, must reflect every update
-that was acknowledged before it began.
+Ordinary reads may be stale, but not impossible. A final read, made after the system has had time to converge, must
+reflect every update that was acknowledged before it began.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Final
 
 from raftstorm.checkers.canonical import canonical
@@ -41,6 +43,7 @@ class ConvergentCounter:
                 if type(add.value) is not int or (self.grow_only and add.value < 0):
                     hint = "a non-negative integer (see pn-counter)" if self.grow_only else "an integer"
                     raise NotOfModel(add.invoked, f"add needs {hint}, not {value(add.value)}")
+            self._check_range(operations, adds, findings)
             marked = _final_reads(operations)
             reads = marked or _last_reads(operations)
             checked += len(reads)
@@ -56,6 +59,20 @@ class ConvergentCounter:
                     unknown = "the last reads had not converged, but none is marked as final (:final? true)"
         return findings.result(self.name, COUNTER_GUARANTEE, operations=checked, unknown=unknown)
 
+    def _check_range(self, operations: Sequence[Operation], adds: Sequence[Operation], findings: Findings) -> None:
+        """Reports ordinary reads that no amount of staleness explains. A replica may not have its initial value yet."""
+        invoked = [add.invoked for add in adds]
+        lowest = [*accumulate((min(add.value, 0) for add in adds), initial=min(self.initial, 0))]
+        highest = [*accumulate((max(add.value, 0) for add in adds), initial=max(self.initial, 0))]
+        for read in operations:
+            if read.f != "read" or read.outcome is not EventType.OK or _is_final(read):
+                continue
+            if type(read.value) not in (int, float):
+                raise NotOfModel(read.invoked, f"a read must return an integer, not {value(read.value)}")
+            count = bisect_left(invoked, read.returned)
+            if not lowest[count] <= read.value <= highest[count]:
+                _report_out_of_range(findings, read, lowest[count], highest[count])
+
     def _possible_sums(self, adds: Sequence[Operation], read: Operation, budget: Budget) -> set[int]:
         sums = {self.initial + sum(add.value for add in adds if add.returned < read.invoked)}
         for add in adds:
@@ -65,6 +82,11 @@ class ConvergentCounter:
                 if len(sums) > MAX_SUMS:
                     raise MemoryError
         return sums
+
+
+def _report_out_of_range(findings: Findings, read: Operation, lowest: int, highest: int) -> None:
+    text = f"process {read.process} read {value(read.value)}, but the adds by then allow only {lowest} to {highest}"
+    findings.add("impossible-value", lambda: (text, (read,)), key=read.key)
 
 
 def _report_wrong_sum(findings: Findings, read: Operation, sums: set[int]) -> None:
@@ -110,7 +132,11 @@ def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomal
 
 def _final_reads(operations: Sequence[Operation]) -> list[Operation]:
     reads = (op for op in operations if op.f == "read" and op.outcome is EventType.OK)
-    return [op for op in reads if op.invoke.final or (op.completion is not None and op.completion.final)]
+    return [*filter(_is_final, reads)]
+
+
+def _is_final(op: Operation) -> bool:
+    return op.invoke.final or (op.completion is not None and op.completion.final)
 
 
 def _last_reads(operations: Sequence[Operation]) -> list[Operation]:

@@ -8,8 +8,8 @@ without a cycle, there is an order of all reads in which every key grows.
 
 Null is a key that nobody has written, and less than every number. Several keys can also be read by a `read` that
 returns {key: number}, as in Jepsen's workload, where an `inc` returns the new value of its key in the same way, which
-counts as seen. Other writes are ignored, so this checks counters that are only incremented, sequence numbers,
-revisions, clocks: whatever the system guarantees never to take back.
+counts as seen, as does the result of an `inc` without an argument. Other writes are ignored, so this checks counters
+that are only incremented, sequence numbers, revisions, clocks: whatever the system guarantees never to take back.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def _levels(op: Operation) -> dict[Any, Any]:
     """Returns the number that an operation saw for each key."""
     if op.f in (*READS, "inc") and isinstance(op.value, dict):
         return {qualified_key(op, key): UNWRITTEN if seen is None else seen for key, seen in op.value.items()}
-    if op.f in READS:
+    if op.f in READS or (op.f == "inc" and op.invoke.value is None and op.value is not None):
         return {(op.key, op.key): UNWRITTEN if op.value is None else op.value}
     if op.f == "txn":
         return {qualified_key(op, key): UNWRITTEN if seen is None else seen for f, key, seen in op.value if f == "r"}

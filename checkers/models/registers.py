@@ -12,6 +12,7 @@ states that no remaining transaction observes.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, cast
 
@@ -49,7 +50,9 @@ class MultiRegister(Model):
             return ()
         if not isinstance(value, dict):
             raise ValueError("an object with a value for each key")
-        return [_write(canonical(key), canonical(each)) for key, each in value.items()]
+        # JSON object keys are always strings, so "1" must also set the integer key 1.
+        numeric = {int(key): each for key, each in value.items() if re.fullmatch(r"0|-?[1-9][0-9]*", str(key))}
+        return [_write(canonical(key), canonical(each)) for key, each in (value | numeric).items()]
 
     def step(self, state: State, call: Call) -> Iterable[State]:
         before = dict(cast(Registers, state))

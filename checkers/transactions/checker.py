@@ -161,6 +161,8 @@ def _result(
         if counterexample is not None:
             violations.append(counterexample)
             counts[counterexample.kind] = 1
+    if gap is None and versions.table.conditional:
+        gap = f"the conditions of {versions.table.conditional:,} committed transactions were not evaluated"
     verdict = Verdict.INVALID if violations else Verdict.UNKNOWN if reasons else Verdict.VALID
     unproven = verdict is Verdict.VALID and gap is not None
     method = f"{NOT_PROVEN}: {gap}; checked" if unproven else "dependency graph and version orders, checked"

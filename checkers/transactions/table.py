@@ -55,6 +55,8 @@ class Table:
     """The original key for each key number."""
     steps: Sequence[Sequence[Any]]
     """The original [function, key, value] triples."""
+    conditional: int = 0
+    """The number of successful transactions whose conditions were dropped."""
 
     @property
     def size(self) -> int:
@@ -99,8 +101,10 @@ def tabulate(operations: Sequence[Operation], write: str) -> Table:
         raise NotOfModel(unsupported.invoked, f"{unsupported.f!r} is not a transaction")
     values = columns.values(rows)
     steps = _steps(values, write)
+    conditional = 0
     if steps is None:
-        values = [_strip_conditions(value) for value in values]
+        original, values = values, [_strip_conditions(value) for value in values]
+        conditional = sum(values[row] is not original[row] for row in np.flatnonzero(columns.outcome == OK).tolist())
         steps = _steps(values, write)
     if steps is None:
         raise _malformed_step_error(columns, write)
@@ -119,6 +123,7 @@ def tabulate(operations: Sequence[Operation], write: str) -> Table:
         key=key,
         keys=keys,
         steps=steps,
+        conditional=conditional,
     )
 
 

@@ -80,7 +80,7 @@ def test_null_padded_actual_is_rejected() -> None:
         (
             GOOD.replace(b'"time":1,', b'"time":1.5,'),
             2,
-            "not an event: 'time' takes a whole number, not a number",
+            "not an event: 'time' must be an integer, not a decimal number",
         ),
         (GOOD + b"junk\n", 4, "not an event: JSON is malformed: invalid character (byte 0)"),
         (GOOD + encode(event(7, "invoke", 2)), 4, "index 7 should be 3"),

@@ -6,10 +6,12 @@ from typing import Any
 
 import pytest
 
+from raftstorm.checkers.history import LONG
 from raftstorm.checkers.library import check_bytes
 from tests.checkers.formats.writers import edn_maps, events, json_lines, log, native, sequential
 
 WRITE, ADD, NIL = ("write", 1, 1), ("add", 1, 1), ("read", None, None)
+ENQUEUE = ("enqueue", 1, 1)
 A, B = {"key": "a", "value": 1}, {"key": "b", "value": 2}
 
 
@@ -53,6 +55,20 @@ def outcome(text: str, model: str | None, **options: Any) -> str:
         ("g-set", [ADD, ("read", None, []), ("read", None, [1])], "<valid>"),
         ("g-set", [ADD, ("final-read", None, []), ("final-read", None, [1])], "<invalid>"),
         ("g-set", [ADD, ("read", None, [1]), ("add", 2, 2)], "<unknown>"),
+        ("g-counter", [ADD, ("read", None, 99), ("final-read", None, 1)], "<invalid>"),
+        ("g-counter", [ADD, ("read", None, "x"), ("final-read", None, 1)], "must return an integer"),
+        ("set", [ADD, ("contains", 1, [2, False])], "contains of 1 returned [2,false]"),
+        ("fifo-queue", [ENQUEUE, ("enqueue", 2, 2), ("dequeue", "a", 1), ("dequeue", "b", 2)], 'the argument "b"'),
+        ("fifo-queue", [ENQUEUE, ("dequeue", 1, None)], "line 4: dequeue must have its result"),
+        ("unique-ids", [("generate", None, None)], "generate must have its result"),
+        ("fenced-mutex", [("acquire", None, 1), ("release", 1, 2)], "release of 1 returned 2"),
+        ("kv", [("delete", "a", "a")], "delete takes no argument"),
+        ("monotonic", [("inc", None, 1), ("inc", None, "x")], "<unknown>"),
+        ("list-append", [("txn", [["append", "x", 1]], [["append", "y", 1]])], 'lacks the step ["append","x",1]'),
+        ("rw-register", [("txn", [["w", "x", 1]], [])], "lacks the step"),
+        ("rw-register", [("txn", [["r", "x", None]], None)], "without the results of its reads"),
+        ("rw-register", [("txn", [["w", "x", None]], [["w", "x", 1]]), ("txn", [["w", "x", 2]], None)], "<valid>"),
+        ("multi-register", [("txn", [["write", "x", 1]], [["write", "x", 2]])], "lacks the step"),
         ("lin-kv", [WRITE, ("cas", [2, 3], [2, 3])], "<invalid>"),
         (None, [ADD, ("final-read", None, 1)], "pass --model counter or g-counter or pn-counter"),
         (None, [("swap", 1, 1)], "--model FILE.py"),
@@ -134,3 +150,40 @@ def test_rows(text: str, expected: str) -> None:
 def test_a_log_of_two_tests_is_rejected() -> None:
     text = "INFO jepsen.core - Running test:\n" + log(sequential(WRITE), "INFO jepsen.util - ")
     assert "line 4: a second test starts here" in outcome(text * 2, "register")
+
+
+@pytest.mark.parametrize("padding", [0, LONG], ids=["objects", "columns"])
+def test_a_dropped_write_is_found_in_a_history_of_any_length(padding: int) -> None:
+    writes = [("txn", [["w", "x", number]], [["w", "x", number]]) for number in range(padding)]
+    text = native(sequential(*writes, ("txn", [["w", "y", 1], ["r", "z", None]], [["r", "z", None]])))
+    assert f"line {2 * padding + 2}: the completion lacks" in outcome(text, "rw-register")
+
+
+@pytest.mark.parametrize("write", [native, edn_maps])
+def test_transactions_with_different_keys_are_independent(write: Any) -> None:
+    append, read = sequential(("txn", [["append", "x", 1]], None), ("txn", [["r", "x", None]], [["r", "x", [1]]]))
+    assert outcome(write([append._replace(key=1), read._replace(key=2)]), "list-append") == "<invalid>"
+
+
+def test_initial_applies_to_integer_keys() -> None:
+    text = native(sequential(("txn", [["read", 1, None]], [["read", 1, 5]])))
+    assert outcome(text, "multi-register", initial={"1": 5}) == "<valid>"
+    assert outcome(text, "multi-register", initial={"1": 6}) == "<invalid>"
+
+
+def test_a_committed_condition_is_not_proven() -> None:
+    result = check_bytes(native(sequential(("txn", [["is", "x", 7], ["w", "y", 1]], None))).encode(), "rw-register")
+    assert (result.verdict, result.details["proven"]) == ("valid", False)
+
+
+def test_input_that_did_not_affect_the_verdict_gets_a_remark() -> None:
+    def remark(calls: list[Any], model: str, **options: Any) -> str:
+        return str(check_bytes(native(calls).encode(), model, **options).details.get("remark", ""))
+
+    write, read = sequential(WRITE, NIL)
+    assert "without a key" in remark([write._replace(key="x"), read], "register")
+    assert "lock's name" in remark(sequential(("acquire", "a", "a"), ("release", "b", "b")), "mutex")
+    assert remark(sequential(("acquire", None, 7), ("release", 7, 7)), "mutex") == ""
+    transfers = [("transfer", {"from": "a", "to": "b", "amount": 2}, None)] * 201
+    bank = sequential(*transfers, ("read", None, {"a": 4, "b": 6}))
+    assert "not matched to transfers" in remark(bank, "bank", initial={"a": 5, "b": 5})
