@@ -88,7 +88,7 @@ def test_the_cases_cover_every_option_format_and_model() -> None:
         "jobs",
         "checker",
     }
-    input_and_output = {"path", "results", "explain", "out", "as_json", "debug"}
+    input_and_output = {"path", "results", "explain", "out", "as_json", "debug", "verbose"}
     assert {parameter.name for parameter in check.params} == by_matrix | input_and_output
 
 
