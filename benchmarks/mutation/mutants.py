@@ -59,11 +59,13 @@ def draw_sample(root: Path, seed: int, size: int) -> list[Mutant]:
 
 
 def mutate(source: str, file: str) -> Iterator[Mutant]:
+    lines = source.encode().splitlines(keepends=True)
     for function in _outermost_functions(ast.parse(source)):
         for node in _walk(function):
             for operator, target, replacement in _mutations(node, function.name):
-                original = ast.get_source_segment(source, target)
-                assert original is not None
+                text = b"".join(lines[target.lineno - 1 : target.end_lineno])
+                excess = len(lines[(target.end_lineno or 0) - 1]) - (target.end_col_offset or 0)
+                original = text[target.col_offset : len(text) - excess].decode()
                 yield Mutant(file, function.name, target.lineno, target.col_offset, operator, original, replacement)
 
 
