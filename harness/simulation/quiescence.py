@@ -7,6 +7,7 @@ going on. A condition is a violation only if it still holds at the deadline, so 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import inf
 from typing import Final
 
 from raftstorm.harness.simulation.cluster import SimulatedCluster
@@ -57,7 +58,7 @@ def _describe_lag(node: Node | None, leader: RaftState) -> str | None:
         return f"does not follow {leader.id} in term {leader.term}"
     if node.replica.applied < leader.commit:
         return f"has not applied entry {node.replica.applied + 1}"
-    if node.raft.durable_index < node.raft.last_index:
+    if getattr(node.raft, "durable_index", inf) < node.raft.last_index:  # the first release does not expose it
         return f"has not made entry {node.raft.durable_index + 1} durable"
     return None
 
