@@ -80,9 +80,9 @@ async def _queued(nodes: Mapping[str, Node], addresses: list[Address], load: Loa
     """Fails where packets did not pass through the queues."""
     queueing = Queueing(nodes)
     peers = {name: dict.fromkeys(nodes.keys() - {name}, NO_IMPAIRMENT) for name in nodes}
-    await asyncio.gather(*(queueing.put(name, FAULT, peers[name], peers[name]) for name in nodes))
+    await asyncio.gather(*(queueing.add_fault(name, FAULT, peers[name], peers[name]) for name in nodes))
     measured, cost_ms = await _costing(nodes, addresses, load)
-    told = await asyncio.gather(*(queueing.take(name, FAULT, {}) for name in nodes))
+    told = await asyncio.gather(*(queueing.remove_fault(name, FAULT, {}) for name in nodes))
     seen = sum(counts["seen"] for each in told for counts in each["packets"].values())
     assert seen > measured.ok, f"only {seen} packets passed through the queues"
     print(f"{seen / (load.warm_up_s + load.seconds):,.0f} packets a second in the queues")

@@ -13,7 +13,7 @@ import msgspec
 
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.system import Answer, ChangesMembers, KeyValue, Registers, ReplacesNodes, System
+from raftstorm.harness.system import ChangesMembers, KeyValue, Registers, ReplacesNodes, Response, System
 from raftstorm.harness.workload import Workload
 
 
@@ -21,13 +21,13 @@ from raftstorm.harness.workload import Workload
 class Sets(Protocol):
     """Sets of strings or integers."""
 
-    async def set_add(self, key: str, element: Any) -> Answer: ...
-    async def set_remove(self, key: str, element: Any) -> Answer: ...
+    async def set_add(self, key: str, element: Any) -> Response: ...
+    async def set_remove(self, key: str, element: Any) -> Response: ...
 
-    async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Answer:
+    async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Response:
         """Return whether the element is in the set."""
 
-    async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         """Return a list of all elements."""
 
 
@@ -35,20 +35,20 @@ class Sets(Protocol):
 class Counters(Protocol):
     """Integer counters that start at 0."""
 
-    async def counter_add(self, key: str, amount: int) -> Answer: ...
-    async def counter_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer: ...
+    async def counter_add(self, key: str, amount: int) -> Response: ...
+    async def counter_read(self, key: str, *, mode: str, min_index: int = 0) -> Response: ...
 
 
 @runtime_checkable
 class Queues(Protocol):
     """Queues of non-null elements. They are FIFO unless the system sets `at_least_once`."""
 
-    async def enqueue(self, key: str, element: Any) -> Answer: ...
+    async def enqueue(self, key: str, element: Any) -> Response: ...
 
-    async def dequeue(self, key: str) -> Answer:
+    async def dequeue(self, key: str) -> Response:
         """Remove and return the oldest element, or None if the queue is empty."""
 
-    async def drain(self, key: str) -> Answer:
+    async def drain(self, key: str) -> Response:
         """Remove all elements and return them, oldest first."""
 
 
@@ -56,19 +56,19 @@ class Queues(Protocol):
 class Streams(Protocol):
     """Append-only message logs."""
 
-    async def publish(self, key: str, message: Any, *, name: str | None = None) -> Answer:
+    async def publish(self, key: str, message: Any, *, name: str | None = None) -> Response:
         """Append a message and return its position as `log_index`. Messages are deduplicated by `name`."""
 
-    async def published(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         """Return all messages, oldest first."""
 
 
 @runtime_checkable
 class Locks(Protocol):
-    async def acquire(self, key: str) -> Answer:
+    async def acquire(self, key: str) -> Response:
         """Take the lock and return its fencing token. Raises Refused if the lock is held."""
 
-    async def release(self, key: str, token: int) -> Answer:
+    async def release(self, key: str, token: int) -> Response:
         """Release the lock. Raises Refused if it is not held with this token."""
 
 
@@ -76,7 +76,7 @@ class Locks(Protocol):
 class Leases(Locks, Protocol):
     """Locks that expire by themselves."""
 
-    async def acquire_for(self, key: str, seconds: float) -> Answer:
+    async def acquire_for(self, key: str, seconds: float) -> Response:
         """Take the lock for at least `seconds` and return its fencing token. Raises Refused if it is held."""
 
 
@@ -84,7 +84,7 @@ class Leases(Locks, Protocol):
 class KeptLocks(Locks, Protocol):
     """Locks that expire when their holder stops renewing them."""
 
-    async def acquire_kept(self, key: str, seconds: float) -> Answer:
+    async def acquire_kept(self, key: str, seconds: float) -> Response:
         """Take the lock and return its fencing token. Raises Refused if it is held.
 
         The session renews the lock until it is released or the session closes. It expires no sooner than `seconds`
@@ -94,20 +94,20 @@ class KeptLocks(Locks, Protocol):
 
 @runtime_checkable
 class Ids(Protocol):
-    async def generate(self) -> Answer:
+    async def generate(self) -> Response:
         """Return an id that has never been issued before."""
 
 
 @runtime_checkable
 class Transactions(Protocol):
-    async def transact(self, steps: Sequence[Sequence[Any]]) -> Answer:
+    async def transact(self, steps: Sequence[Sequence[Any]]) -> Response:
         """Execute the steps atomically and return them with the results of reads filled in.
 
         A step is `["r", key, None]`, `["w", key, value]`, `["append", key, element]`, `["add", key, amount]` or the
         condition `["at-least", key, number]`. Raises Refused if a condition is false.
         """
 
-    async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Answer:
+    async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Response:
         """Return the values of the keys from a single snapshot."""
 
 
@@ -115,10 +115,10 @@ class Transactions(Protocol):
 class Claims(Protocol):
     """Names that can be claimed once. Each owner has its own key, so a claim must check a whole key range."""
 
-    async def claim(self, key: str, owner: int) -> Answer:
+    async def claim(self, key: str, owner: int) -> Response:
         """Record the owner. Raises Refused if the name already has one."""
 
-    async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         """Return a list of the name's owners, which should have at most one entry."""
 
 
@@ -126,10 +126,10 @@ class Claims(Protocol):
 class Watches(Protocol):
     """Change notifications, returned as ordered lists of `[index, key, value]`."""
 
-    async def watch(self, prefix: str, *, after: int, seconds: float) -> Answer:
+    async def watch(self, prefix: str, *, after: int, seconds: float) -> Response:
         """Return the writes under `prefix` after index `after`, waiting up to `seconds` for the first one."""
 
-    async def watch_to_newest(self, prefix: str) -> Answer:
+    async def watch_to_newest(self, prefix: str) -> Response:
         """Return all writes under `prefix`, from the first to the most recent."""
 
 

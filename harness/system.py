@@ -55,7 +55,7 @@ class Bug(msgspec.Struct, kw_only=True, frozen=True):
     """A public report of such a bug in a real system."""
 
 
-class Answer(msgspec.Struct, kw_only=True, frozen=True, gc=False):
+class Response(msgspec.Struct, kw_only=True, frozen=True, gc=False):
     """The result of a completed operation. A failed compare-and-set has `matched=False` and the value it found."""
 
     value: Any = None
@@ -89,9 +89,9 @@ class Session(Protocol):
 class Registers(Protocol):
     """Read, write and compare-and-set on individual keys."""
 
-    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer: ...
-    async def write(self, key: str, value: Any) -> Answer: ...
-    async def cas(self, key: str, expected: Any, new: Any) -> Answer: ...
+    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response: ...
+    async def write(self, key: str, value: Any) -> Response: ...
+    async def cas(self, key: str, expected: Any, new: Any) -> Response: ...
 
 
 class KeyValue(Session, Registers, Protocol):

@@ -2,8 +2,8 @@
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import start_server
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused, Status
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response, Status
 from raftstorm.harness.systems.custom.client import Client
 from raftstorm.harness.systems.custom.system import ClientSystem
 
-__all__ = ["Answer", "Client", "ClientSystem", "Definite", "Indefinite", "Node", "Refused", "Status", "start_server"]
+__all__ = ["Client", "ClientSystem", "Definite", "Indefinite", "Node", "Refused", "Response", "Status", "start_server"]

@@ -15,7 +15,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Transactions
-from raftstorm.harness.system import Answer, Refused
+from raftstorm.harness.system import Refused, Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import is_strong
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, mode_of, read_by_all
@@ -36,7 +36,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return half_read(gen.numbered(transfers), options, processes)
 
 
-async def call(session: Transactions, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Transactions, invocation: Invocation, min_index: int) -> Response:
     bank = invocation.key
     if invocation.f == "transfer":
         return await transfer(session, f"{bank}/", **{f"{name}_": part for name, part in invocation.value.items()})
@@ -46,16 +46,16 @@ async def call(session: Transactions, invocation: Invocation, min_index: int) ->
     balances = {
         account: INITIAL_BALANCE + (moved or 0) for account, moved in zip(ACCOUNTS, response.value, strict=True)
     }
-    return Answer(value=balances, log_index=response.log_index)
+    return Response(value=balances, log_index=response.log_index)
 
 
-async def transfer(session: Transactions, bank: str, from_: str, to_: str, amount_: int) -> Answer:
+async def transfer(session: Transactions, bank: str, from_: str, to_: str, amount_: int) -> Response:
     enough = ["at-least", bank + from_, amount_ - INITIAL_BALANCE]
     try:
         response = await session.transact([enough, ["add", bank + from_, -amount_], ["add", bank + to_, amount_]])
     except Refused as refused:
         raise Refused("insufficient" if str(refused) == "condition-failed" else str(refused)) from refused
-    return Answer(log_index=response.log_index)
+    return Response(log_index=response.log_index)
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:

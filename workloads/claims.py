@@ -15,7 +15,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Claims
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import checkers_for_mode
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, mode_of, read_by_all
@@ -32,13 +32,13 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return gen.limit(OPERATIONS, half_read(gen.numbered(claims), options, processes))
 
 
-async def call(session: Claims, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Claims, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "cas":
         return await session.claim(invocation.key, invocation.value[1])
     assert invocation.read is not None
     response = await session.owners(invocation.key, mode=invocation.read, min_index=min_index)
-    return Answer(value=_one_of(response.value), log_index=response.log_index)
+    return Response(value=_one_of(response.value), log_index=response.log_index)
 
 
 def _one_of(owners: Sequence[Any]) -> Any:

@@ -17,18 +17,18 @@ import msgspec
 from raftstorm.checkers.events import EventType
 from raftstorm.harness.client import Client, ClientFactory, Completion, Invocation, is_read_only
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused, Registers, Session, System
+from raftstorm.harness.system import Definite, Indefinite, Refused, Registers, Response, Session, System
 from raftstorm.harness.world import World
 from raftstorm.workloads.guarantees import SEQUENTIAL
 
 BACK_OFF_S: Final = 0.1
 """How long to wait after a definite failure before reporting it."""
 
-Call = Callable[[Any, Invocation, int], Awaitable[Answer]]
+Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 """Performss an invocation on a session. The integer is the minimum log index for sequential reads."""
 
 
-async def registers(session: Registers, invocation: Invocation, min_index: int) -> Answer:
+async def registers(session: Registers, invocation: Invocation, min_index: int) -> Response:
     """Performs a read, write or compare-and-set."""
     key = invocation.key
     assert key is not None
@@ -106,14 +106,14 @@ class SessionClient:
         self._reads += 1
         return self._nodes[(self._reads - 1) % len(self._nodes)]
 
-    async def _request(self, node: Node, invocation: Invocation, min_index: int | None) -> Answer:
+    async def _request(self, node: Node, invocation: Invocation, min_index: int | None) -> Response:
         session = self._sessions.get(node.name)
         if session is None:
             session = self._system.connect(self._world, node, timeout_s=self._timeout_s, session=self._session)
             self._sessions[node.name] = session
         return await self._call(session, invocation, min_index or 0)
 
-    def _ok(self, invocation: Invocation, response: Answer, node: Node, min_index: int | None) -> Completion:
+    def _ok(self, invocation: Invocation, response: Response, node: Node, min_index: int | None) -> Completion:
         return Completion(
             type=EventType.OK,
             value=invocation.value if invocation.f == "cas" or response.value is None else response.value,

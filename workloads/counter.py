@@ -16,7 +16,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Counters
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import StrongReads
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, read_by_all
@@ -32,7 +32,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return half_read(gen.numbered(updates), options, processes)
 
 
-async def call(session: Counters, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Counters, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "add":
         return await session.counter_add(invocation.key, invocation.value)

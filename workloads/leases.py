@@ -14,7 +14,7 @@ from raftstorm.checkers.invariants import FencedLocks, LeaseTimes
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Source
 from raftstorm.harness.session import Leases
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
@@ -27,7 +27,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return LockGenerator(after_unknown=None, kept=0.4)
 
 
-async def call(session: Leases, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Leases, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "acquire":
         return await session.acquire_for(invocation.key, TTL_S)

@@ -20,7 +20,7 @@ from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import PENDING, Context, Dice, Generator, Pending, Source, Step, fill
 from raftstorm.harness.generator.base import NS, bits
 from raftstorm.harness.session import Locks
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
@@ -110,7 +110,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return LockGenerator()
 
 
-async def call(session: Locks, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Locks, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "acquire":
         return await session.acquire(invocation.key)

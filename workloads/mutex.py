@@ -15,7 +15,7 @@ from raftstorm.checkers.invariants import FencedLocks
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Source
 from raftstorm.harness.session import KeptLocks
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
@@ -29,7 +29,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return LockGenerator(after_unknown=None, busy_s=BUSY_S, released_on_crash=True)
 
 
-async def call(session: KeptLocks, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: KeptLocks, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "acquire":
         return await session.acquire_kept(invocation.key, TTL_S)

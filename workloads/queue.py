@@ -15,7 +15,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Queues
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
@@ -37,7 +37,7 @@ def drain_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:
     return [gen.until_ok(gen.phases(*[Invocation(f="drain", key=key)] * DRAINS)) for key in keys]
 
 
-async def call(session: Queues, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Queues, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "enqueue":
         return await session.enqueue(invocation.key, invocation.value)

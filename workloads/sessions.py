@@ -21,7 +21,7 @@ from raftstorm.harness.client import ClientFactory, Invocation
 from raftstorm.harness.generator import PENDING, Context, Dice, Generator, Source, Step, fill
 from raftstorm.harness.node import Node
 from raftstorm.harness.session import CommandId, Retries, Transactions
-from raftstorm.harness.system import Answer, Indefinite, Refused, System
+from raftstorm.harness.system import Indefinite, Refused, Response, System
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import client_factory
 from raftstorm.workloads.guarantees import StrongReads
@@ -79,13 +79,13 @@ class RetryingCaller:
     def __init__(self) -> None:
         self._numbers: dict[tuple[str | None, int], CommandId] = {}
 
-    async def call(self, session: Any, invocation: Invocation, min_index: int) -> Answer:
+    async def call(self, session: Any, invocation: Invocation, min_index: int) -> Response:
         if invocation.f == "read":
-            response: Answer = await session.read(invocation.key, mode=invocation.read, min_index=min_index)
-            return Answer(value=response.value or [], log_index=response.log_index)
+            response: Response = await session.read(invocation.key, mode=invocation.read, min_index=min_index)
+            return Response(value=response.value or [], log_index=response.log_index)
         return await self._send(session, (invocation.key, invocation.value))
 
-    async def _send(self, session: Any, request: tuple[str | None, int]) -> Answer:
+    async def _send(self, session: Any, request: tuple[str | None, int]) -> Response:
         key, element = request
         if request not in self._numbers:
             own = None if element % OWN_SESSION_INTERVAL == 0 else f"{session.session}-{key}-{element}"
@@ -95,7 +95,7 @@ class RetryingCaller:
             response = await session.numbered(number).transact([["append", key, element]])
         except Indefinite as error:
             raise (Refused(STALE) if str(error) == STALE else error) from error
-        return Answer(value=element, log_index=response.log_index, session=number.session)
+        return Response(value=element, log_index=response.log_index, session=number.session)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -15,7 +15,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Sets
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import StrongReads
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, half_read, read_by_all
@@ -39,7 +39,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return half_read(gen.numbered(update), options, processes)
 
 
-async def call(session: Sets, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Sets, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "add":
         return await session.set_add(invocation.key, invocation.value)

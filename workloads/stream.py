@@ -15,7 +15,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Context, Source
 from raftstorm.harness.session import Streams
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.guarantees import STALE
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects, read_by_all
@@ -43,7 +43,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     )
 
 
-async def call(session: Streams, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Streams, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "send":
         name = f"{invocation.key}-{invocation.value}" if invocation.value % 2 == 0 else None

@@ -21,7 +21,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import PENDING, Context, Dice, Generator, Source, Step, fill
 from raftstorm.harness.session import Transactions
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.client import Call
 from raftstorm.workloads.objects import Objects
@@ -117,7 +117,7 @@ def reads(keys: Sequence[str]) -> Invocation:
     return Invocation(f="txn", value=[["r", key, None] for key in keys])
 
 
-async def call(session: Transactions, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Transactions, invocation: Invocation, min_index: int) -> Response:
     return await session.transact(invocation.value)
 
 

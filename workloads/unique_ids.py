@@ -11,7 +11,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import Source
 from raftstorm.harness.session import Ids
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
@@ -20,7 +20,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return gen.repeat(Invocation(f="generate", key="ids0"))
 
 
-async def call(session: Ids, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Ids, invocation: Invocation, min_index: int) -> Response:
     return await session.generate()
 
 

@@ -19,7 +19,7 @@ from raftstorm.harness import generator as gen
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator import PENDING, Context, Generator, Source, Step, fill
 from raftstorm.harness.session import Watches
-from raftstorm.harness.system import Answer
+from raftstorm.harness.system import Response
 from raftstorm.harness.workload import WorkloadOptions
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
@@ -56,10 +56,10 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     return gen.reserve((processes // 2, writing), watching) if processes > 1 else gen.mix([writing, watching])
 
 
-async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
+async def call(session: Any, invocation: Invocation, min_index: int) -> Response:
     assert invocation.key is not None
     if invocation.f == "write":
-        response: Answer = await session.write(
+        response: Response = await session.write(
             f"{invocation.key}/{invocation.value % KEYS_PER_GROUP}", invocation.value
         )
         return response
@@ -67,7 +67,7 @@ async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
         events = await session.watch(f"{invocation.key}/", after=invocation.value, seconds=WATCH_S)
     else:
         events = await session.watch_to_newest(f"{invocation.key}/")
-    return Answer(value=[[index, value] for index, _, value in events.value], log_index=events.log_index)
+    return Response(value=[[index, value] for index, _, value in events.value], log_index=events.log_index)
 
 
 def catch_up(options: WorkloadOptions, keys: Sequence[str]) -> Source:

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.harness import session
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.session import Counters, Ids, Leases, Locks, Queues, Retries, Sets, Transactions, supports
-from raftstorm.harness.system import Answer, KeyValue, Registers, System
+from raftstorm.harness.system import KeyValue, Registers, Response, System
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.workload import Workload
 
@@ -18,11 +18,11 @@ from raftstorm.harness.workload import Workload
 class Counting:
     """A session that has counters and nothing else."""
 
-    async def counter_add(self, key: str, amount: int) -> Answer:
-        return Answer()
+    async def counter_add(self, key: str, amount: int) -> Response:
+        return Response()
 
-    async def counter_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
-        return Answer()
+    async def counter_read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
+        return Response()
 
 
 class OnlyCounters:

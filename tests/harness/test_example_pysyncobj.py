@@ -20,7 +20,7 @@ import pytest
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.session import Locks, Transactions, supports
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.world.real import RealWorld
 from tests.harness import whole_runs
 from tests.paths import ROOT
@@ -88,7 +88,7 @@ def servers(example: Any, tmp_path: Path) -> Iterator[Servers]:
     servers.stop()
 
 
-async def until_done(call: Any) -> Answer:
+async def until_done(call: Any) -> Response:
     """Until it is answered: a cluster may have no leader yet."""
     async with asyncio.timeout(DEADLINE_S):
         while True:

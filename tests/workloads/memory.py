@@ -15,7 +15,7 @@ import msgspec
 
 from raftstorm.harness.node import CommandResult, Node
 from raftstorm.harness.session import CommandId
-from raftstorm.harness.system import Answer, Bug, Definite, Indefinite, Refused, Status
+from raftstorm.harness.system import Bug, Definite, Indefinite, Refused, Response, Status
 from raftstorm.harness.systems.raft.client import NumberedCommand
 from raftstorm.harness.systems.raft.operations import RaftOperations
 from raftstorm.harness.world import Connection, Disconnected, Unreachable, World
@@ -186,29 +186,29 @@ class MemorySession(RaftOperations):
         self._objects = objects
         self._kept: dict[str, int] = {}
 
-    async def acquire_kept(self, key: str, seconds: float) -> Answer:
+    async def acquire_kept(self, key: str, seconds: float) -> Response:
         answer = await self.acquire(key)
         self._kept[key] = answer.value
         return answer
 
-    async def publish(self, key: str, message: Any, *, name: str | None = None) -> Answer:
+    async def publish(self, key: str, message: Any, *, name: str | None = None) -> Response:
         answer = await self._command({"op": "publish", "key": key, "message": message, "name": name})
-        return Answer(value=message, log_index=answer["index"])
+        return Response(value=message, log_index=answer["index"])
 
-    async def published(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         answer = await self._read({"key": key}, mode, min_index)
-        return Answer(value=answer["value"] or [], log_index=answer["index"])
+        return Response(value=answer["value"] or [], log_index=answer["index"])
 
-    async def watch(self, prefix: str, *, after: int, seconds: float) -> Answer:
+    async def watch(self, prefix: str, *, after: int, seconds: float) -> Response:
         return await self._watched(prefix, after, seconds, newest=False)
 
-    async def watch_to_newest(self, prefix: str) -> Answer:
+    async def watch_to_newest(self, prefix: str) -> Response:
         return await self._watched(prefix, 0, self._timeout_s, newest=True)
 
-    async def _watched(self, prefix: str, after: int, seconds: float, *, newest: bool) -> Answer:
+    async def _watched(self, prefix: str, after: int, seconds: float, *, newest: bool) -> Response:
         asked = {"op": "watch", "prefix": prefix, "after": after, "seconds": seconds, "newest": newest}
         answer = await self._call(asked)
-        return Answer(value=answer["value"], log_index=answer["index"])
+        return Response(value=answer["value"], log_index=answer["index"])
 
     async def next_number(self, session: str | None = None) -> CommandId:
         await self._connected()

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.events import EventType
 from raftstorm.harness.client import Completion, Invocation
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads.client import client_factory
@@ -25,7 +25,7 @@ CAS = Invocation(f="cas", key="k", value=[1, 2])
 class Fixed:
     """A system whose every session gives one answer, or raises one error."""
 
-    def __init__(self, answer: Answer | Exception) -> None:
+    def __init__(self, answer: Response | Exception) -> None:
         self.answer = answer
         self.calls: list[tuple[Any, ...]] = []
         self.closed = 0
@@ -35,19 +35,19 @@ class Fixed:
         self.session = session
         return self
 
-    def give(self, *call: Any) -> Answer:
+    def give(self, *call: Any) -> Response:
         self.calls.append(call)
         if isinstance(self.answer, Exception):
             raise self.answer
         return self.answer
 
-    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         return self.give("read", key, mode, min_index)
 
-    async def write(self, key: str, value: Any) -> Answer:
+    async def write(self, key: str, value: Any) -> Response:
         return self.give("write", key, value)
 
-    async def cas(self, key: str, expected: Any, new: Any) -> Answer:
+    async def cas(self, key: str, expected: Any, new: Any) -> Response:
         return self.give("cas", key, expected, new)
 
     def close(self) -> None:
@@ -69,23 +69,23 @@ def invoke(system: Fixed, *invocations: Invocation, process: int = 0, spread: bo
 @pytest.mark.parametrize(
     ("invocation", "answer", "outcome", "value", "actual", "error"),
     [
-        (READ, Answer(value=5, log_index=9), OK, 5, msgspec.UNSET, None),
-        (READ, Answer(value=None, log_index=9), OK, None, msgspec.UNSET, None),
+        (READ, Response(value=5, log_index=9), OK, 5, msgspec.UNSET, None),
+        (READ, Response(value=None, log_index=9), OK, None, msgspec.UNSET, None),
         (READ, Definite("no-leader"), FAIL, None, msgspec.UNSET, "no-leader"),
         (READ, Indefinite("timeout"), FAIL, None, msgspec.UNSET, "timeout"),
-        (WRITE, Answer(log_index=9), OK, 1, msgspec.UNSET, None),
+        (WRITE, Response(log_index=9), OK, 1, msgspec.UNSET, None),
         (WRITE, Definite("unreachable: n1"), FAIL, None, msgspec.UNSET, "unreachable: n1"),
         (WRITE, Indefinite("disconnected"), INFO, None, msgspec.UNSET, "disconnected"),
-        (CAS, Answer(value=2, log_index=9), OK, [1, 2], msgspec.UNSET, None),
-        (CAS, Answer(matched=False, value=7, log_index=9), OK, [1, 2], 7, None),
-        (CAS, Answer(matched=False, value=None, log_index=9), OK, [1, 2], None, None),
+        (CAS, Response(value=2, log_index=9), OK, [1, 2], msgspec.UNSET, None),
+        (CAS, Response(matched=False, value=7, log_index=9), OK, [1, 2], 7, None),
+        (CAS, Response(matched=False, value=None, log_index=9), OK, [1, 2], None, None),
         (CAS, Definite("no-leader"), FAIL, None, msgspec.UNSET, "no-leader"),
         (CAS, Indefinite("timeout"), INFO, None, msgspec.UNSET, "timeout"),
         (WRITE, Refused("wrong-type"), FAIL, None, msgspec.UNSET, "wrong-type"),
     ],
 )
 def test_outcomes(
-    invocation: Invocation, answer: Answer | Exception, outcome: EventType, value: Any, actual: Any, error: str | None
+    invocation: Invocation, answer: Response | Exception, outcome: EventType, value: Any, actual: Any, error: str | None
 ) -> None:
     (completion,) = invoke(Fixed(answer), invocation)
     assert (completion.type, completion.value, completion.actual, completion.error) == (outcome, value, actual, error)
@@ -94,7 +94,7 @@ def test_outcomes(
 
 
 def test_calls_go_to_the_processes_own_node_over_one_session() -> None:
-    system = Fixed(Answer(log_index=1))
+    system = Fixed(Response(log_index=1))
     invoke(system, WRITE, READ, CAS, process=4)
     assert system.calls == [
         ("connect", "n2", 2.0, "c-4"),
@@ -106,7 +106,7 @@ def test_calls_go_to_the_processes_own_node_over_one_session() -> None:
 
 
 def test_spread_reads_go_round_and_writes_stay() -> None:
-    system = Fixed(Answer(log_index=1))
+    system = Fixed(Response(log_index=1))
     completions = invoke(system, READ, WRITE, READ, READ, READ, WRITE, process=1, spread=True)
     assert [completion.node for completion in completions] == ["n2", "n2", "n3", "n1", "n2", "n2"]
     assert system.closed == 3
@@ -125,27 +125,27 @@ def test_spread_reads_go_round_and_writes_stay() -> None:
     ],
 )
 def test_an_indeterminate_read_is_a_failure(f: str, value: Any, outcome: EventType) -> None:
-    async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
+    async def call(session: Any, invocation: Invocation, min_index: int) -> Response:
         raise Indefinite("timeout")
 
     world = VirtualWorld()
-    client = client_factory(Fixed(Answer()), make_nodes(3), call, timeout_s=2.0)(world, 0)  # type: ignore[arg-type]
+    client = client_factory(Fixed(Response()), make_nodes(3), call, timeout_s=2.0)(world, 0)  # type: ignore[arg-type]
     assert world.run(client.invoke(Invocation(f=f, value=value))).type is outcome
 
 
 def test_a_refusal_causes_no_back_off() -> None:
-    async def call(session: Any, invocation: Invocation, min_index: int) -> Answer:
+    async def call(session: Any, invocation: Invocation, min_index: int) -> Response:
         raise Refused("held") if invocation.f == "acquire" else Definite("no-leader")
 
     for f, waited in (("acquire", False), ("release", True)):
         world = VirtualWorld()
-        client = client_factory(Fixed(Answer()), make_nodes(3), call, timeout_s=2.0)(world, 0)  # type: ignore[arg-type]
+        client = client_factory(Fixed(Response()), make_nodes(3), call, timeout_s=2.0)(world, 0)  # type: ignore[arg-type]
         world.run(client.invoke(Invocation(f=f)))
         assert (world.now() > 0) is waited
 
 
 def test_only_sequential_reads_send_the_index() -> None:
-    system = Fixed(Answer(log_index=12))
+    system = Fixed(Response(log_index=12))
     modes = ["sequential", "stale", "linearizable", "lease", "sequential"]
     completions = invoke(system, *(Invocation(f="read", key="k", read=mode) for mode in modes))
     assert [call[3] for call in system.calls if call[0] == "read"] == [0, 0, 0, 0, 12]

@@ -11,7 +11,7 @@ import msgspec
 from raftstorm.harness import session
 from raftstorm.harness.client import READ_MODES
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.system import Answer, Refused, Registers
+from raftstorm.harness.system import Refused, Registers, Response
 
 PROTOCOLS: Final = (
     *(Registers, session.Sets, session.Counters, session.Queues, session.Streams, session.Locks, session.Leases),
@@ -85,16 +85,16 @@ def _validate_signature(client: type[Any], name: str) -> None:
         raise BadInput(f"{_describe(method)} must take ({', '.join(positional + keywords)}).") from None
 
 
-def to_answer(client: type[Any], name: str, result: Any) -> Answer:
+def to_answer(client: type[Any], name: str, result: Any) -> Response:
     """Convert what a method returned. Raises Refused for a failed compare-and-set, and BadResult."""
     method = getattr(client, name)
-    if name == "cas" and not isinstance(result, Answer):
+    if name == "cas" and not isinstance(result, Response):
         if result not in (True, False):
             raise BadResult(method, result, "True or False")
         if not result:
             raise Refused("mismatch")
-        return Answer()
-    answer = result if isinstance(result, Answer) else Answer(value=result)
+        return Response()
+    answer = result if isinstance(result, Response) else Response(value=result)
     value = None if name in UPDATES else answer.value
     if name in LISTS:
         if not isinstance(value, Iterable) or isinstance(value, str | bytes | dict):

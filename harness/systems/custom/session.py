@@ -14,7 +14,7 @@ from typing import Any, Final
 from raftstorm.checkers.tracebacks import describe_exception, package_of
 from raftstorm.harness.node import Node
 from raftstorm.harness.request_guard import NO_HELLO, TIMEOUT
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.thread import ClientThread, Outcome
 
@@ -152,7 +152,7 @@ def session_class(client: type[Any]) -> type[ClientSession]:
     def forward(name: str) -> Callable[..., Any]:
         accepted = operations.accepted_keywords(client, name) if hasattr(client, name) else set()
 
-        async def operation(self: ClientSession, *arguments: Any, **keywords: Any) -> Answer:
+        async def operation(self: ClientSession, *arguments: Any, **keywords: Any) -> Response:
             given = {"min_index": 0, "name": None, **keywords}
             result = await self.call(name, *arguments, **{key: given[key] for key in accepted})
             return operations.to_answer(client, name, result)

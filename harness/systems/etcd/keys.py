@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.errors import CONDITION, CONFLICT, MALFORMED, NO_SUCH_MODE, NOT_CAUGHT_UP
 from raftstorm.harness.systems.etcd.requester import SessionBase
@@ -36,15 +36,15 @@ UNMATCHED: Final = "unmatched"
 class Keys(SessionBase):
     # Plain values
 
-    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         response = await self._read(RANGE, {"key": wire.key(key)}, mode, min_index)
-        return Answer(value=_only_value(response), log_index=wire.revision(response))
+        return Response(value=_only_value(response), log_index=wire.revision(response))
 
-    async def write(self, key: str, value: Any) -> Answer:
+    async def write(self, key: str, value: Any) -> Response:
         response = await self._requester.call(PUT, _pair(key, value))
-        return Answer(value=value, log_index=wire.revision(response))
+        return Response(value=value, log_index=wire.revision(response))
 
-    async def cas(self, key: str, expected: Any, new: Any) -> Answer:
+    async def cas(self, key: str, expected: Any, new: Any) -> Response:
         response = await self._requester.call(
             TXN,
             {
@@ -55,54 +55,54 @@ class Keys(SessionBase):
         )
         index = wire.revision(response)
         if wire.succeeded(response):
-            return Answer(value=new, log_index=index)
-        return Answer(value=_only_value(_range_of(response, 0)), matched=False, log_index=index)
+            return Response(value=new, log_index=index)
+        return Response(value=_only_value(_range_of(response, 0)), matched=False, log_index=index)
 
     # Sets: an element is a key below the set's key
 
-    async def set_add(self, key: str, element: Any) -> Answer:
+    async def set_add(self, key: str, element: Any) -> Response:
         """Add an element after a comparison over all keys, which widens the crash window of etcd issue 13766."""
         always_true = {**wire.EVERYTHING, "target": "MOD", "result": "LESS", "mod_revision": NEVER}
         put = {"request_put": _pair(_member(key, element), element)}
         response = await self._requester.call(TXN, {"compare": [always_true], "success": [put]})
         if not wire.succeeded(response):
             raise Refused(CONDITION)
-        return Answer(value=element, log_index=wire.revision(response))
+        return Response(value=element, log_index=wire.revision(response))
 
-    async def set_remove(self, key: str, element: Any) -> Answer:
+    async def set_remove(self, key: str, element: Any) -> Response:
         response = await self._requester.call(DELETE, {"key": wire.key(_member(key, element))})
-        return Answer(value=element, log_index=wire.revision(response))
+        return Response(value=element, log_index=wire.revision(response))
 
-    async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Answer:
+    async def set_contains(self, key: str, element: Any, *, mode: str, min_index: int = 0) -> Response:
         response = await self._read(RANGE, {"key": wire.key(_member(key, element))}, mode, min_index)
-        return Answer(value=bool(wire.messages(response, "kvs")), log_index=wire.revision(response))
+        return Response(value=bool(wire.messages(response, "kvs")), log_index=wire.revision(response))
 
-    async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def set_read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         response = await self._read(RANGE, wire.prefix(f"{key}/"), mode, min_index)
         elements = [wire.value_of(pair) for pair in wire.messages(response, "kvs")]
-        return Answer(value=elements, log_index=wire.revision(response))
+        return Response(value=elements, log_index=wire.revision(response))
 
     # Claims: each owner is a key under the claimed name
 
-    async def claim(self, key: str, owner: int) -> Answer:
+    async def claim(self, key: str, owner: int) -> Response:
         unclaimed = {**wire.prefix(f"{key}/"), "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
         put = {"request_put": _pair(_member(key, owner), owner)}
         response = await self._requester.call(TXN, {"compare": [unclaimed], "success": [put]})
         if not wire.succeeded(response):
             raise Refused(CONDITION)
-        return Answer(value=owner, log_index=wire.revision(response))
+        return Response(value=owner, log_index=wire.revision(response))
 
-    async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def owners(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         return await self.set_read(key, mode=mode, min_index=min_index)
 
     # Several keys
 
-    async def transact(self, steps: Sequence[Sequence[Any]]) -> Answer:
+    async def transact(self, steps: Sequence[Sequence[Any]]) -> Response:
         needed = keys_needed(steps)
         values, revisions, index = await self._snapshot(needed)
         results, written = perform(steps, values)
         if not written:
-            return Answer(value=results, log_index=index)
+            return Response(value=results, log_index=index)
         response = await self._requester.call(
             TXN,
             {
@@ -112,12 +112,12 @@ class Keys(SessionBase):
         )
         if not wire.succeeded(response):
             raise Refused(CONFLICT)
-        return Answer(value=results, log_index=wire.revision(response))
+        return Response(value=results, log_index=wire.revision(response))
 
-    async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Answer:
+    async def read_together(self, keys: Sequence[str], *, mode: str, min_index: int = 0) -> Response:
         response = await self._read_all(keys, mode, min_index)
         values = [_only_value(_range_of(response, position)) for position in range(len(keys))]
-        return Answer(value=values, log_index=wire.revision(response))
+        return Response(value=values, log_index=wire.revision(response))
 
     async def _snapshot(self, keys: Sequence[str]) -> tuple[dict[str, Any], dict[str, int], int]:
         """Return the keys' values, their modification revisions and the store revision.

@@ -16,7 +16,7 @@ from math import ceil
 from typing import Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.errors import HELD, NO_LEASE, NOT_HELD, TIMEOUT
 from raftstorm.harness.systems.etcd.keys import RANGE, TXN
@@ -42,13 +42,13 @@ class Locks(SessionBase):
         self._renewals: dict[tuple[str, int], Task[None]] = {}
         """The keep-alive tasks, by lock and token."""
 
-    async def acquire(self, key: str) -> Answer:
+    async def acquire(self, key: str) -> Response:
         return (await self._acquire(key, ENDLESS_S))[0]
 
-    async def acquire_for(self, key: str, seconds: float) -> Answer:
+    async def acquire_for(self, key: str, seconds: float) -> Response:
         return (await self._acquire(key, seconds))[0]
 
-    async def acquire_kept(self, key: str, seconds: float) -> Answer:
+    async def acquire_kept(self, key: str, seconds: float) -> Response:
         response, lease = await self._acquire(key, seconds, RENEWED_LOCK_WAIT_S)
         assert isinstance(response.value, int)
         self._renewals[key, response.value] = self._world.spawn(
@@ -56,7 +56,7 @@ class Locks(SessionBase):
         )
         return response
 
-    async def release(self, key: str, token: int) -> Answer:
+    async def release(self, key: str, token: int) -> Response:
         renewal = self._renewals.pop((key, token), None)
         if renewal is not None:
             renewal.cancel()
@@ -72,7 +72,7 @@ class Locks(SessionBase):
             raise
         if not wire.succeeded(response):
             raise Refused(NOT_HELD)
-        return Answer(value=token, log_index=wire.revision(response))
+        return Response(value=token, log_index=wire.revision(response))
 
     def close(self) -> None:
         while self._renewals:
@@ -86,7 +86,7 @@ class Locks(SessionBase):
             {"compare": [{"key": key, **created}], "success": [{"request_delete_range": {"key": key}}]},
         )
 
-    async def _acquire(self, key: str, seconds: float, wait_s: float = LOCK_WAIT_S) -> tuple[Answer, int]:
+    async def _acquire(self, key: str, seconds: float, wait_s: float = LOCK_WAIT_S) -> tuple[Response, int]:
         """Acquire the lock and return its token and lease."""
         lease = await self._lease(ceil(seconds))
         locked = None
@@ -127,13 +127,13 @@ class Locks(SessionBase):
         finally:
             requester.close()
 
-    async def _token(self, locked: wire.Message) -> Answer | None:
+    async def _token(self, locked: wire.Message) -> Response | None:
         """Return the lock's fencing token, or None if the lock is no longer held."""
         response = await self._requester.call(RANGE, {"key": locked.get("key")})
         pairs = wire.messages(response, "kvs")
         if not pairs:
             return None
-        return Answer(value=wire.integer(pairs[0], "create_revision"), log_index=wire.revision(response))
+        return Response(value=wire.integer(pairs[0], "create_revision"), log_index=wire.revision(response))
 
     async def _keep_alive(self, lease: int, every_s: float) -> None:
         """Renew a lease over a separate connection. Failures are ignored, as in a naive user of a mutex."""

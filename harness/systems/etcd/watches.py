@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.connection import OK, EtcdConnection, decode, dial
 from raftstorm.harness.systems.etcd.errors import MALFORMED, NO_HELLO, NOT_CAUGHT_UP, REFUSED, classify_error
@@ -69,7 +69,7 @@ class Watches(SessionBase):
         self._streams: dict[str, WatchStream] = {}
         """The open streams, by prefix."""
 
-    async def watch(self, prefix: str, *, after: int, seconds: float) -> Answer:
+    async def watch(self, prefix: str, *, after: int, seconds: float) -> Response:
         stream = await self._stream(prefix, after)
         events: list[WatchEvent] = []
         try:
@@ -88,9 +88,9 @@ class Watches(SessionBase):
         except BaseException:
             self._drop(prefix)
             raise
-        return Answer(value=[list(event) for event in (*events, *stream.take())], log_index=stream.last or None)
+        return Response(value=[list(event) for event in (*events, *stream.take())], log_index=stream.last or None)
 
-    async def watch_to_newest(self, prefix: str) -> Answer:
+    async def watch_to_newest(self, prefix: str) -> Response:
         newest = await self._newest(prefix)
         events: list[WatchEvent] = []
         try:
@@ -106,7 +106,7 @@ class Watches(SessionBase):
             raise Definite(NOT_CAUGHT_UP) from None
         except (Disconnected, Unreachable) as error:
             raise Definite(str(error)) from None
-        return Answer(value=[list(event) for event in events], log_index=newest or None)
+        return Response(value=[list(event) for event in events], log_index=newest or None)
 
     def close(self) -> None:
         for prefix in tuple(self._streams):

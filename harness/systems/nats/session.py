@@ -17,7 +17,7 @@ import msgspec
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.request_guard import RequestGuard
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.nats import errors
 from raftstorm.harness.systems.nats.connection import NO_RESPONDERS, Message, NatsConnection, dial
 from raftstorm.harness.systems.nats.errors import ApiError, classify_error, decode
@@ -71,30 +71,30 @@ class NatsSession:
 
     # Streams
 
-    async def publish(self, key: str, message: Any, *, name: str | None = None) -> Answer:
+    async def publish(self, key: str, message: Any, *, name: str | None = None) -> Response:
         headers = {} if name is None else {"Nats-Msg-Id": name}
         index = await self._call(self._publish(f"log.{key}", message, headers))
-        return Answer(value=message, log_index=index)
+        return Response(value=message, log_index=index)
 
-    async def published(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         stored = await self._call(self._all(f"log.{key}", mode))
-        return Answer(value=[value for _, value in stored], log_index=stored[-1][0] if stored else None)
+        return Response(value=[value for _, value in stored], log_index=stored[-1][0] if stored else None)
 
     # Keys
 
-    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         index, value = await self._call(self._last(f"key.{key}", mode))
-        return Answer(value=value, log_index=index or None)
+        return Response(value=value, log_index=index or None)
 
-    async def write(self, key: str, value: Any) -> Answer:
-        return Answer(value=value, log_index=await self._call(self._publish(f"key.{key}", value, {})))
+    async def write(self, key: str, value: Any) -> Response:
+        return Response(value=value, log_index=await self._call(self._publish(f"key.{key}", value, {})))
 
-    async def cas(self, key: str, expected: Any, new: Any) -> Answer:
+    async def cas(self, key: str, expected: Any, new: Any) -> Response:
         index, value = await self._call(self._last(f"key.{key}", LINEARIZABLE))
         if value != expected:
-            return Answer(value=value, matched=False)
+            return Response(value=value, matched=False)
         condition = {"Nats-Expected-Last-Subject-Sequence": str(index)}
-        return Answer(value=new, log_index=await self._call(self._publish(f"key.{key}", new, condition)))
+        return Response(value=new, log_index=await self._call(self._publish(f"key.{key}", new, condition)))
 
     def close(self) -> None:
         connection, self._connection = self._connection, None

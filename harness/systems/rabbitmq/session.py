@@ -15,7 +15,7 @@ from pamqp.commands import Basic, Queue
 
 from raftstorm.harness.node import Node
 from raftstorm.harness.request_guard import RequestGuard
-from raftstorm.harness.system import Answer, Definite
+from raftstorm.harness.system import Definite, Response
 from raftstorm.harness.systems.rabbitmq import errors
 from raftstorm.harness.systems.rabbitmq.connection import RabbitConnection, dial
 from raftstorm.harness.world import World
@@ -39,15 +39,15 @@ class RabbitSession:
         """The queues already declared on this connection."""
         self._guard = RequestGuard(world, self.close, self._reason)
 
-    async def enqueue(self, key: str, element: Any) -> Answer:
+    async def enqueue(self, key: str, element: Any) -> Response:
         await self._call(self._enqueue(key, element))
-        return Answer(value=element)
+        return Response(value=element)
 
-    async def dequeue(self, key: str) -> Answer:
-        return Answer(value=await self._call(self._dequeue(key)))
+    async def dequeue(self, key: str) -> Response:
+        return Response(value=await self._call(self._dequeue(key)))
 
-    async def drain(self, key: str) -> Answer:
-        return Answer(value=await self._call(self._drain(key)))
+    async def drain(self, key: str) -> Response:
+        return Response(value=await self._call(self._drain(key)))
 
     def close(self) -> None:
         connection, self._connection = self._connection, None

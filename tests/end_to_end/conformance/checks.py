@@ -45,7 +45,7 @@ def offers(claimed: Collection[str]) -> Check:
     """That, and nothing else."""
 
     async def check(site: Site) -> None:
-        there = {name for name, means in vars(site.able).items() if means is not None}
+        there = {name for name, means in vars(site.capabilities).items() if means is not None}
         assert there == set(claimed)
 
     return check
@@ -62,26 +62,26 @@ def every_variant(kind: FaultKind) -> Check:
     something is wrong."""
 
     async def check(site: Site) -> None:
-        means = getattr(site.able, kind.needs)
+        means = getattr(site.capabilities, kind.needs)
         async with site.work():
             for number, variant in enumerate(kind.variants):
                 await site.wait_leader()
                 injection = kind.plan(variant, site.view, Random(number))
-                begun = await injection.begin(FAULT, site.able)
+                begun = await injection.begin(FAULT, site.capabilities)
                 last_ns = site.world.now() + int(AGAIN_FOR_S * 1e9)
                 while not begun.effective and site.world.now() < last_ns:
                     # As the nemesis does: who was to hand over leads no more, or a log is too short to be damaged yet.
-                    proven(await injection.end(FAULT, site.able))
+                    proven(await injection.end(FAULT, site.capabilities))
                     await site.world.sleep(AGAIN_S)
                     await site.wait_leader()
                     injection = kind.plan(variant, site.view, Random(number))
-                    begun = await injection.begin(FAULT, site.able)
+                    begun = await injection.begin(FAULT, site.capabilities)
                 proven(begun)
                 if not isinstance(injection, LeadershipTransfer):
                     denied(await means.verify_healed())
                 await site.sustain(injection)
-                proven(await injection.end(FAULT, site.able))
-                proven(await injection.end(FAULT, site.able))  # it may be asked for again
+                proven(await injection.end(FAULT, site.capabilities))
+                proven(await injection.end(FAULT, site.capabilities))  # it may be asked for again
             await site.verify()
 
     return check
@@ -89,7 +89,7 @@ def every_variant(kind: FaultKind) -> Check:
 
 async def cuts_add_up(site: Site) -> None:
     """Two faults cut some of the same links: what one has cut stays so when the other is healed."""
-    network = site.able.network
+    network = site.capabilities.network
     assert network is not None
     proven(await network.cut(FAULT, link_sets.components(site.names[:2], site.names[2:])))
     proven(await network.cut(OTHER, link_sets.components(site.names[:1], site.names[1:])))
@@ -101,7 +101,7 @@ async def cuts_add_up(site: Site) -> None:
 
 async def cuts_may_begin_at_once(site: Site) -> None:
     """Of two rules for one link only one has anything to hold back."""
-    network = site.able.network
+    network = site.capabilities.network
     assert network is not None
     cuts = {
         FAULT: link_sets.components(site.names[:2], site.names[2:]),
@@ -118,7 +118,7 @@ async def cuts_may_begin_at_once(site: Site) -> None:
 
 async def one_way_is_one_way(site: Site) -> None:
     """A node that nobody hears still hears what the others agree on; one that hears nobody does not."""
-    network = site.able.network
+    network = site.capabilities.network
     assert network is not None
     node = await follower(site)
     others = [name for name in site.names if name != node]
@@ -163,7 +163,7 @@ async def learns(site: Site, name: str) -> bool:
 
 
 async def killed_servers_are_gone(site: Site) -> None:
-    processes = site.able.processes
+    processes = site.capabilities.processes
     assert processes is not None
     before = await site.system.pid(site.node("n2"))
     proven(await processes.kill(["n2"]))
@@ -176,7 +176,7 @@ async def killed_servers_are_gone(site: Site) -> None:
 
 
 async def paused_servers_are_silent(site: Site) -> None:
-    processes = site.able.processes
+    processes = site.capabilities.processes
     assert processes is not None
     before = await site.system.pid(site.node("n2"))
     proven(await processes.pause(["n2"]))
@@ -195,7 +195,7 @@ def off_by_s(trouble: str) -> float:
 
 async def clocks_add_up_and_outlive_servers(site: Site) -> None:
     """Two faults turn one clock; the server comes back with it; and while it is down the clock can be set right."""
-    clocks, processes = site.able.clocks, site.able.processes
+    clocks, processes = site.capabilities.clocks, site.capabilities.processes
     assert clocks is not None
     assert processes is not None
     proven(await clocks.shift(FAULT, {"n3": 7.0}))
@@ -223,16 +223,16 @@ async def restarts_tell_what_they_did(site: Site) -> None:
 
 async def sustained(site: Site, injection: Storm | Rolling, until: Callable[[], bool]) -> Mapping[str, Any]:
     """The evidence of its end. It is kept going until that holds."""
-    proven(await injection.begin(FAULT, site.able))
+    proven(await injection.begin(FAULT, site.capabilities))
     stop: Future[None] = site.world.future()
-    sustaining = site.world.spawn(injection.sustain(FAULT, site.able, site.world, stop), name="sustain")
+    sustaining = site.world.spawn(injection.sustain(FAULT, site.capabilities, site.world, stop), name="sustain")
     async with site.world.timeout(SUSTAINED_FOR_S):
         while not until():
             await site.world.sleep(AGAIN_S)
     stop.set_result(None)
     await sustaining
     assert not any("trouble" in kill for kill in injection.kills)
-    return proven(await injection.end(FAULT, site.able)).details
+    return proven(await injection.end(FAULT, site.capabilities)).details
 
 
 async def many_faults_at_once(site: Site) -> None:
@@ -240,7 +240,7 @@ async def many_faults_at_once(site: Site) -> None:
     lifted."""
     kinds = load_kinds(["partition", "kill", "pause", "clock", "membership"])
     recorder: Any = FakeRecorder(site.world)
-    nemesis = Nemesis(site.world, kinds, site.able, recorder, site.monitor.view)
+    nemesis = Nemesis(site.world, kinds, site.capabilities, recorder, site.monitor.view)
     commands: Queue[Command] = Queue(site.world)
     running = site.world.spawn(nemesis.run(commands), name="nemesis")
     schedule = generate_schedule(site.world.random("nemesis"), kinds, time_limit_s=12, interval_s=3)

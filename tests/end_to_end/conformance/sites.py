@@ -78,7 +78,7 @@ class Site:
     nodes: Sequence[Node]
     system: System
     monitor: Monitor
-    able: Capabilities
+    capabilities: Capabilities
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -249,8 +249,8 @@ async def _on_processes(
         await system.install(cluster.nodes, {"config": dict(config)})
         await asyncio.gather(*(system.start(node) for node in cluster.nodes))
         world = RealWorld(SEED)
-        able = cluster.capabilities(world, system).without(unsupported_capabilities(system))
-        async with _led(world, cluster.nodes, system, able) as site:
+        capabilities = cluster.capabilities(world, system).without(unsupported_capabilities(system))
+        async with _led(world, cluster.nodes, system, capabilities) as site:
             yield site
     finally:
         await cluster.down()
@@ -265,11 +265,11 @@ def in_simulation(check: Check) -> None:
 
 
 @asynccontextmanager
-async def _led(world: World, nodes: Sequence[Node], system: System, able: Capabilities) -> AsyncIterator[Site]:
+async def _led(world: World, nodes: Sequence[Node], system: System, capabilities: Capabilities) -> AsyncIterator[Site]:
     monitor = Monitor(world, system, nodes, lambda line: None, wall_base_ns=0)
     monitor.start()
     try:
-        site = Site(world, nodes, system, monitor, able)
+        site = Site(world, nodes, system, monitor, capabilities)
         await site.wait_leader()
         yield site
     finally:

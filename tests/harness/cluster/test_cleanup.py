@@ -79,7 +79,7 @@ def engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeEngine:
         THINGS, [default_tag(), f"{default_tag()}-variant", "raftstorm/node:old", "raftstorm/node:old-variant"]
     )
     monkeypatch.setattr(cleanup, "connect", lambda: engine)
-    monkeypatch.setattr(cleanup.folders, "base", lambda: tmp_path)
+    monkeypatch.setattr(cleanup.run_directories, "base", lambda: tmp_path)
     monkeypatch.setattr(cleanup, "alive", lambda owner: owner == ALIVE)
     return engine
 

@@ -109,12 +109,12 @@ async def power(site: Site) -> None:
 async def lost_at_work(site: Site, effects: int) -> int:
     """How many bytes were not durable when the leader's machine lost power so far into its work, with a slow disk."""
     first = await leader(site)
-    proven(await FaultyDisks((first,), "slow", 0.5).begin(FAULT, site.able))
+    proven(await FaultyDisks((first,), "slow", 0.5).begin(FAULT, site.capabilities))
     outage = Outage((first,), after_effects=effects)
-    lost = proven(await outage.begin("f2", site.able)).details[first]
+    lost = proven(await outage.begin("f2", site.capabilities)).details[first]
     assert lost["at_work"]
-    proven(await outage.end("f2", site.able))
-    proven(await FaultyDisks((first,), "slow", 0.5).end(FAULT, site.able))
+    proven(await outage.end("f2", site.capabilities))
+    proven(await FaultyDisks((first,), "slow", 0.5).end(FAULT, site.capabilities))
     return int(lost["lost_bytes"] + lost["kept_bytes"])
 
 
@@ -138,13 +138,13 @@ async def disks(site: Site) -> None:
 async def slow(site: Site) -> None:
     damage = FaultyDisks((await leader(site),), "slow", 0.4)
     [name] = damage.targets
-    begun = proven(await damage.begin(FAULT, site.able)).details[name]
+    begun = proven(await damage.begin(FAULT, site.capabilities)).details[name]
     assert begun["probe"]["sync_s"] >= 0.3
     node = site.node(name)
     async with asyncio.timeout(30):
         while (await request_disk(node, {"do": "status"}))[0]["syncs"] < 2:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
-    ended = proven(await damage.end(FAULT, site.able)).details[name]
+    ended = proven(await damage.end(FAULT, site.capabilities)).details[name]
     assert ended["slowest_sync_s"] >= 0.3, "the server's own"
     assert ended["probe"]["sync_s"] < begun["probe"]["sync_s"]
 
@@ -152,11 +152,11 @@ async def slow(site: Site) -> None:
 async def failing(site: Site, failure: DiskFailure) -> None:
     damage = FaultyDisks((await leader(site),), failure)
     [name] = damage.targets
-    begun = proven(await damage.begin(FAULT, site.able)).details[name]
+    begun = proven(await damage.begin(FAULT, site.capabilities)).details[name]
     assert {"ENOSPC", "EIO"} & set(begun["probe"].values())
     await gone(site, name)
     assert DISK_FAILED in (await log_of(site, name)).splitlines()[-1]
-    ended = proven(await damage.end(FAULT, site.able)).details[name]
+    ended = proven(await damage.end(FAULT, site.capabilities)).details[name]
     assert ended["pid"] != begun.get("pid")
     if failure is DiskFailure.SYNCS:
         assert ended["syncs_failed"] > 0
@@ -165,13 +165,13 @@ async def failing(site: Site, failure: DiskFailure) -> None:
 async def unreadable(site: Site) -> None:
     """Of two nodes at once."""
     damage = FaultyDisks(("n2", "n3"), DiskFailure.READS)
-    begun = proven(await damage.begin(FAULT, site.able)).details
+    begun = proven(await damage.begin(FAULT, site.capabilities)).details
     assert begun.keys() == {"n2", "n3"}
     for told in begun.values():
         assert told["starts"] is False
         assert "cannot use the data directory" in told["refuses"]
-    assert not (await site.able.disks.verify_healed()).effective  # type: ignore[union-attr]
-    proven(await damage.end(FAULT, site.able))
+    assert not (await site.capabilities.disks.verify_healed()).effective  # type: ignore[union-attr]
+    proven(await damage.end(FAULT, site.capabilities))
 
 
 async def harmed(site: Site, harm: Corruption, file: FileKind) -> None:
@@ -188,7 +188,7 @@ async def harmed(site: Site, harm: Corruption, file: FileKind) -> None:
         assert told["file"].startswith({FileKind.LOG: "wal-", FileKind.SNAPSHOT: "snapshot"}[file])
         assert told["refuses"] in (await log_of(site, name)).splitlines()
         assert await exit_code(site, name) == 65
-    ended = proven(await damage.end(FAULT, site.able)).details
+    ended = proven(await damage.end(FAULT, site.capabilities)).details
     assert {name: told["repaired"] for name, told in ended.items()} == {
         name: [told["file"]] for name, told in begun.items()
     }
@@ -197,8 +197,8 @@ async def harmed(site: Site, harm: Corruption, file: FileKind) -> None:
 async def begun_at_last(site: Site, damage: FaultyDisks) -> dict[str, Any]:
     """As the nemesis does: just after a snapshot a log has a single segment, which cannot be made shorter."""
     async with asyncio.timeout(60):
-        while not (begun := await damage.begin(FAULT, site.able)).effective:
-            proven(await damage.end(FAULT, site.able))
+        while not (begun := await damage.begin(FAULT, site.capabilities)).effective:
+            proven(await damage.end(FAULT, site.capabilities))
     return begun.details
 
 
@@ -231,9 +231,9 @@ async def the_disk_itself_is_gone(site: Site) -> None:
     """That is trouble, and nothing that a server did. It is the last that is done there."""
     data = site.node("n1").layout.data
     await site.shell("n1", f"kill -9 $(pgrep -f '[n]ode_image.disk.* {data} ')")
-    assert site.able.disks is not None
-    assert site.able.power is not None
-    for doing in (site.able.disks.verify_healed(), site.able.power.restore(["n1"])):
+    assert site.capabilities.disks is not None
+    assert site.capabilities.power is not None
+    for doing in (site.capabilities.disks.verify_healed(), site.capabilities.power.restore(["n1"])):
         with pytest.raises(ControlError, match=r"ode n1 could not be controlled: (the disk does not|its FUSE disk)"):
             await doing
 
@@ -250,7 +250,7 @@ async def torn_sync(site: Site) -> None:
         outage = Outage((name,))
         cut = f"truncated the torn tail of wal-0000000001 at byte {left['size']}\n"
         assert cut not in await log_of(site, name)
-        proven(await outage.end(FAULT, site.able))
+        proven(await outage.end(FAULT, site.capabilities))
         assert cut in await log_of(site, name)
         async with asyncio.timeout(30):
             while not await has_what_the_leader_has(site, name, left["last"]):  # noqa: ASYNC110
@@ -271,13 +271,13 @@ async def torn_log(site: Site) -> tuple[str, dict[str, Any]]:
         while True:
             name = min({*site.names} - {await leader(site)})
             outage = Outage((name,), torn=True)
-            begun = await outage.begin(FAULT, site.able)
+            begun = await outage.begin(FAULT, site.capabilities)
             if begun.effective:
                 await request_disk(site.node(name), POWER_ON)
                 left = await stored(site, name)
                 if left["torn"]:
                     return name, left
-            proven(await outage.end(FAULT, site.able))
+            proven(await outage.end(FAULT, site.capabilities))
 
 
 STORED = """

@@ -39,7 +39,7 @@ def test_partitions(on_site: Callable[[Check], None]) -> None:
 
 
 async def partitions(site: Site) -> None:
-    network = site.able.network
+    network = site.capabilities.network
     assert network is not None
     # A rule that is not ours, and looks a little like ours.
     foreign = "iptables -w 5 -N raftstorm_site && iptables -w 5 -I INPUT -s 192.0.2.1 -j DROP"
@@ -87,15 +87,15 @@ async def processes_and_clocks(site: Site) -> None:
 async def clock_outlives_process(site: Site) -> None:
     """A process that is killed comes back with the wrong clock, and one that is down can be set right."""
     clock, killing = Jump(("n3",), 7.0), KILL.injection(("n3",))
-    proven(await clock.begin(FAULT, site.able))
-    proven(await killing.begin("f2", site.able))
-    proven(await killing.end("f2", site.able))
-    assert site.able.clocks is not None
-    assert off_by_s((await site.able.clocks.verify_healed()).reason or "") == pytest.approx(7.0, abs=0.01)
-    proven(await killing.begin("f3", site.able))
-    lifted = proven(await clock.end(FAULT, site.able))
+    proven(await clock.begin(FAULT, site.capabilities))
+    proven(await killing.begin("f2", site.capabilities))
+    proven(await killing.end("f2", site.capabilities))
+    assert site.capabilities.clocks is not None
+    assert off_by_s((await site.capabilities.clocks.verify_healed()).reason or "") == pytest.approx(7.0, abs=0.01)
+    proven(await killing.begin("f3", site.capabilities))
+    lifted = proven(await clock.end(FAULT, site.capabilities))
     assert lifted.details["n3"]["process"] == "gone"
-    proven(await killing.end("f3", site.able))
+    proven(await killing.end("f3", site.capabilities))
 
 
 def test_membership(on_site: Callable[[Check], None]) -> None:
@@ -119,8 +119,8 @@ async def changed(site: Site, variant: str) -> tuple[Injection, Evidence, Eviden
         await site.wait_leader()
         planned = site.view
         injection = MEMBERSHIP.plan(variant, planned, Random(1))
-        begun = await injection.begin(FAULT, site.able)
-        ended = await injection.end(FAULT, site.able)
+        begun = await injection.begin(FAULT, site.capabilities)
+        ended = await injection.end(FAULT, site.capabilities)
         if not begun.effective:
             await site.world.sleep(1)
             await site.wait_leader()
@@ -133,7 +133,7 @@ def test_limits(on_site: Callable[[Check], None]) -> None:
 
 
 async def limited(site: Site) -> None:
-    limits = site.able.limits
+    limits = site.capabilities.limits
     assert limits is not None
     starved = proven(await limits.limit_cpu(["n1", "n2"], 0.03))
     assert all(node["quota_us"] == 3000 and node["throttled"] > 0 for node in starved.details.values())

@@ -78,9 +78,9 @@ def test_the_example_hits_servers_and_lets_them_go(one_processor: FaultKind, on_
         pids = {node.name: await site.system.pid(node) or 0 for node in site.nodes}
         free = os.sched_getaffinity(pids["n1"])
         injection = one_processor.exact({"nodes": ["n1", "n2"]}, site.view)
-        proven(await injection.begin(FAULT, site.able))
+        proven(await injection.begin(FAULT, site.capabilities))
         assert [os.sched_getaffinity(pids[name]) for name in ("n1", "n2", "n3")] == [{0}, {0}, free]
-        proven(await injection.end(FAULT, site.able))
+        proven(await injection.end(FAULT, site.capabilities))
         assert {frozenset(os.sched_getaffinity(pid)) for pid in pids.values()} == {frozenset(free)}
         await every_variant(one_processor)(site)
 
@@ -116,7 +116,7 @@ def test_a_whole_run_has_the_example(
 @on_linux
 def test_what_a_command_knows_and_what_is_believed(on_site: Callable[[Check], None]) -> None:
     async def check(site: Site) -> None:
-        shell = site.able.shell
+        shell = site.capabilities.shell
         assert shell is not None
         pid = await site.system.pid(site.node("n1"))
         begun = proven(await Marked().begin(FAULT, ("n1",), shell))

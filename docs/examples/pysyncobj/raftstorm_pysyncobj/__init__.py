@@ -16,7 +16,7 @@ from raftstorm.harness.base_system import BaseSystem
 from raftstorm.harness.line_session import LineSession
 from raftstorm.harness.node import Node
 from raftstorm.harness.shell.server import start_server
-from raftstorm.harness.system import Answer, Definite, Indefinite, Status
+from raftstorm.harness.system import Definite, Indefinite, Response, Status
 from raftstorm.harness.world import World
 
 DEFINITE = {"QUEUE_FULL", "MISSING_LEADER", "NOT_LEADER", "DISCARDED", "REQUEST_DENIED"}
@@ -25,17 +25,17 @@ that nobody knows."""
 
 
 class Session(LineSession):
-    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Answer:
+    async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         """Linearizable reads go through the log; stale ones are what the node holds."""
-        return Answer(value=await self.ask("read" if mode == "linearizable" else "look", key))
+        return Response(value=await self.ask("read" if mode == "linearizable" else "look", key))
 
-    async def write(self, key: str, value: Any) -> Answer:
+    async def write(self, key: str, value: Any) -> Response:
         await self.ask("write", key, value)
-        return Answer(value=value)
+        return Response(value=value)
 
-    async def cas(self, key: str, expected: Any, new: Any) -> Answer:
+    async def cas(self, key: str, expected: Any, new: Any) -> Response:
         matched, seen = await self.ask("cas", key, expected, new)
-        return Answer(value=seen, matched=matched)
+        return Response(value=seen, matched=matched)
 
     async def ask(self, *request: Any) -> Any:
         """The result. Raises Definite, Indefinite."""

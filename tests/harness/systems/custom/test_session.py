@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.client import Answer, Client, Definite, Indefinite, Node, Refused
+from raftstorm.client import Client, Definite, Indefinite, Node, Refused, Response
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import register_system
 from raftstorm.harness.run.config.selection import default_read_mode, default_workloads
@@ -102,8 +102,8 @@ def test_the_event_loop_keeps_running_between_calls() -> None:
 
 
 def test_results_are_converted() -> None:
-    assert call(client(), *WRITE) == Answer()
-    assert call(client(), *READ, mode="stale", min_index=3) == Answer(value=1)
+    assert call(client(), *WRITE) == Response()
+    assert call(client(), *READ, mode="stale", min_index=3) == Response(value=1)
     assert call(client(read=lambda self, key, mode: mode), *READ, mode="stale").value == "stale"
     assert call(client(cas=lambda *_: True), *CAS).matched
     with pytest.raises(Refused):

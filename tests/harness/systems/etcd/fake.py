@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import h11
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.world import Connection, Disconnected
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -21,7 +21,7 @@ VERSION = {"etcdserver": "3.4.23", "etcdcluster": "3.4.0"}
 HOST, PORT = "127.0.0.1", 8000
 
 
-Call = Callable[[EtcdSession], Coroutine[Any, Any, Answer]]
+Call = Callable[[EtcdSession], Coroutine[Any, Any, Response]]
 
 
 class Request(NamedTuple):

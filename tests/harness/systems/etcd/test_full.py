@@ -14,7 +14,7 @@ import pytest
 
 from raftstorm.harness.cluster.local.ports import HOST, Ports
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.keys import RANGE
@@ -61,7 +61,7 @@ def etcd(folder: Path, quota_bytes: int) -> Iterator[Node]:
     ids=["writes", "locks"],
 )
 def test_definitely_failed_writes_are_not_stored(
-    quota_bytes: int, call: Callable[[EtcdSession, str], Awaitable[Answer]], tmp_path: Path
+    quota_bytes: int, call: Callable[[EtcdSession, str], Awaitable[Response]], tmp_path: Path
 ) -> None:
     async def outcome(world: World, node: Node, key: str) -> Exception | None:
         session = EtcdSession(world, node, timeout_s=10.0, session=key)

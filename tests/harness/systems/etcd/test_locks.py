@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.etcd.fake import CLOSE, SILENCE, Call, Error, FakeEtcd, ask, done, kvs, text
@@ -27,7 +27,7 @@ def lock_key(revision: int) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("answers", "outcome"),
     [
-        ([LEASE, LOCKED, lock_key(8)], Answer(value=8, log_index=9)),
+        ([LEASE, LOCKED, lock_key(8)], Response(value=8, log_index=9)),
         # Without a key, a lease holds nothing.
         ([SILENCE], (Definite, "timeout")),
         ([Error("etcdserver: request timed out")], (Definite, "etcd-timeout")),
@@ -60,7 +60,7 @@ def test_acquire(answers: list[Any], outcome: Any) -> None:
 @pytest.mark.parametrize(
     ("answers", "outcome"),
     [
-        ([lock_key(8), done(10, succeeded=True)], Answer(value=8, log_index=10)),
+        ([lock_key(8), done(10, succeeded=True)], Response(value=8, log_index=10)),
         ([lock_key(8), done(10)], (Refused, "not-held")),
         ([lock_key(7)], (Refused, "not-held")),
         ([done(9)], (Refused, "not-held")),
@@ -87,14 +87,14 @@ def test_an_orphaned_lease_is_revoked_after_the_session_closes(call: Call, answe
     world = VirtualWorld()
     etcd = FakeEtcd(world, [*answers, Error("etcdserver: no leader"), CLOSE, done(9)])
 
-    async def close_and_wait(kv: EtcdSession) -> Answer:
+    async def close_and_wait(kv: EtcdSession) -> Response:
         with pytest.raises(Indefinite):
             await call(kv)
         kv.close()
         await world.sleep(30)
-        return Answer()
+        return Response()
 
-    assert ask(world, close_and_wait) == [Answer()]
+    assert ask(world, close_and_wait) == [Response()]
     assert etcd.requests[len(answers) :] == [("/v3/lease/revoke", {"ID": "123"})] * 3
 
 
@@ -102,14 +102,14 @@ def test_an_acquire_that_is_cancelled_holds_nothing() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [LEASE, SILENCE, done(9)])
 
-    async def cancel(kv: EtcdSession) -> Answer:
+    async def cancel(kv: EtcdSession) -> Response:
         acquiring = world.spawn(kv.acquire("k"), name="acquire")
         await world.sleep(0.2)
         acquiring.cancel()
         await world.sleep(1)
-        return Answer()
+        return Response()
 
-    assert ask(world, cancel) == [Answer()]
+    assert ask(world, cancel) == [Response()]
     assert etcd.requests[-1] == ("/v3/lease/revoke", {"ID": "123"})
 
 
@@ -129,7 +129,7 @@ def test_a_hold_is_kept_alive_until_it_is_released_or_its_session_closed(ends: s
     end = [lock_key(8), done(10, succeeded=True)] if ends == "release" else []
     etcd = FakeEtcd(world, [LEASE, LOCKED, lock_key(8), kept, Error("etcdserver: no leader"), kept, *end])
 
-    async def hold(kv: EtcdSession) -> Answer:
+    async def hold(kv: EtcdSession) -> Response:
         answer = await kv.acquire_kept("k", 3.0)
         await world.sleep(3.5)
         if ends == "release":
@@ -139,7 +139,7 @@ def test_a_hold_is_kept_alive_until_it_is_released_or_its_session_closed(ends: s
         await world.sleep(30)
         return answer
 
-    assert ask(world, hold) == [Answer(value=8, log_index=9)]
+    assert ask(world, hold) == [Response(value=8, log_index=9)]
     assert [request for request in etcd.requests if request.path.endswith("keepalive")] == [
         ("/v3/lease/keepalive", {"ID": "123"})
     ] * 3

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.systems.etcd.errors import CLASSIFICATIONS
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -37,17 +37,17 @@ TXN: Call = lambda kv: kv.transact([["r", "k", None], ["append", "l", 3]])  # no
 @pytest.mark.parametrize(
     ("call", "answer", "outcome"),
     [
-        (WRITE, done(12), Answer(value=5, log_index=12)),
-        (READ, done(7), Answer(value=None, log_index=7)),
-        (READ, done(7, **kvs(pair("k", "[1]"))), Answer(value=[1], log_index=7)),
-        (STALE, done(7, **kvs(pair("k", "3"))), Answer(value=3, log_index=7)),
-        (CAS, done(13, succeeded=True), Answer(value=6, log_index=13)),
+        (WRITE, done(12), Response(value=5, log_index=12)),
+        (READ, done(7), Response(value=None, log_index=7)),
+        (READ, done(7, **kvs(pair("k", "[1]"))), Response(value=[1], log_index=7)),
+        (STALE, done(7, **kvs(pair("k", "3"))), Response(value=3, log_index=7)),
+        (CAS, done(13, succeeded=True), Response(value=6, log_index=13)),
         (
             CAS,
             done(13, responses=[{"response_range": kvs(pair("k", "4"))}]),
-            Answer(value=4, matched=False, log_index=13),
+            Response(value=4, matched=False, log_index=13),
         ),
-        (CAS, done(13, responses=[{"response_range": {}}]), Answer(value=None, matched=False, log_index=13)),
+        (CAS, done(13, responses=[{"response_range": {}}]), Response(value=None, matched=False, log_index=13)),
         # Answers that make no sense.
         (WRITE, {}, (Indefinite, "malformed-answer")),
         (WRITE, {"header": {"revision": "x"}}, (Indefinite, "malformed-answer")),
@@ -127,14 +127,14 @@ def test_a_connection_that_died_meanwhile_was_not_used() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(2), done(3)])
 
-    async def write_and_crash(kv: EtcdSession) -> Answer:
+    async def write_and_crash(kv: EtcdSession) -> Response:
         answer = await kv.write("k", 5)
         etcd.server.close()
         etcd.server = world.listen(HOST, PORT, etcd._serve)
         await world.sleep(1)
         return answer
 
-    assert ask(world, write_and_crash, WRITE) == [Answer(value=5, log_index=2), Answer(value=5, log_index=3)]
+    assert ask(world, write_and_crash, WRITE) == [Response(value=5, log_index=2), Response(value=5, log_index=3)]
     assert etcd.connections == 2
 
 
@@ -142,7 +142,7 @@ def test_reconnects_after_a_timeout() -> None:
     """Or it would take the late answer for its own."""
     world = VirtualWorld()
     etcd = FakeEtcd(world, [SILENCE, done(9)])
-    assert ask(world, WRITE, WRITE) == [(Indefinite, "timeout"), Answer(value=5, log_index=9)]
+    assert ask(world, WRITE, WRITE) == [(Indefinite, "timeout"), Response(value=5, log_index=9)]
     assert etcd.connections == 2
 
 
@@ -172,7 +172,7 @@ def test_read_requests(call: Call, local: bool) -> None:
 def test_a_sequential_read_waits_for_what_the_client_has_seen() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(5), done(6), done(7, **kvs(pair("k", "1")))])
-    assert ask(world, SEQUENTIAL) == [Answer(value=1, log_index=7)]
+    assert ask(world, SEQUENTIAL) == [Response(value=1, log_index=7)]
     assert len(etcd.requests) == 3
 
 
@@ -197,7 +197,7 @@ BEFORE = ranges(8, kvs(pair("k", "4", 5)), {})
 def test_a_transaction_reads_and_writes_if_nothing_has_changed() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [BEFORE, done(9, succeeded=True)])
-    assert ask(world, TXN) == [Answer(value=[["r", "k", 4], ["append", "l", 3]], log_index=9)]
+    assert ask(world, TXN) == [Response(value=[["r", "k", 4], ["append", "l", 3]], log_index=9)]
     assert etcd.requests[1].body == {
         "compare": [
             {"key": text("k"), "target": "MOD", "result": "EQUAL", "mod_revision": "5"},
@@ -230,7 +230,7 @@ def test_a_read_only_transaction_is_one_request() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [ranges(8, kvs(pair("k", "4")), {})])
     steps = [["r", "k", None], ["r", "l", None]]
-    assert ask(world, lambda kv: kv.transact(steps)) == [Answer(value=[["r", "k", 4], ["r", "l", None]], log_index=8)]
+    assert ask(world, lambda kv: kv.transact(steps)) == [Response(value=[["r", "k", 4], ["r", "l", None]], log_index=8)]
     assert len(etcd.requests) == 1
 
 
@@ -264,7 +264,7 @@ def test_an_element_is_added_on_a_condition_that_all_keys_meet() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(9, succeeded=True), done(9)])
     add: Call = lambda kv: kv.set_add("s", 3)  # noqa: E731
-    assert ask(world, add, add) == [Answer(value=3, log_index=9), (Refused, "condition-failed")]
+    assert ask(world, add, add) == [Response(value=3, log_index=9), (Refused, "condition-failed")]
     [compared] = etcd.requests[0].body["compare"]
     assert (compared["key"], compared["range_end"], compared["result"]) == (text("\0"), text("\0"), "LESS")
     assert etcd.requests[0].body["success"] == [{"request_put": {"key": text("s/3"), "value": text("3")}}]

@@ -9,7 +9,7 @@ from typing import Any
 import h11
 import pytest
 
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.world import Connection, Disconnected
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -152,11 +152,11 @@ def test_connection_refused() -> None:
 @pytest.mark.parametrize(
     ("newest", "script", "answer"),
     [
-        (done(9), [CREATED], Answer(value=[])),
+        (done(9), [CREATED], Response(value=[])),
         (
             done(9, **kvs({"key": text("w/0"), "mod_revision": "5"})),
             [CREATED, put((3, "w/0", 7)), 1, put((5, "w/0", 8))],
-            Answer(value=[[3, "w/0", 7], [5, "w/0", 8]], log_index=5),
+            Response(value=[[3, "w/0", 7], [5, "w/0", 8]], log_index=5),
         ),
         (done(9, **kvs({"key": text("w/0"), "mod_revision": "5"})), [CREATED, put((3, "w/0", 7))], "not-caught-up"),
     ],

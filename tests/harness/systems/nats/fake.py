@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from raftstorm.harness.node import CommandResult, Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.nats.session import NatsSession
 from raftstorm.harness.world import Connection, Disconnected
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -95,7 +95,7 @@ def _message(inbox: bytes, reply: Any) -> bytes:
     return b"HMSG %b 1 %d %d\r\n%b%b\r\n" % (inbox, len(head), len(head) + len(reply.body), head, reply.body)
 
 
-Call = Callable[[NatsSession], Coroutine[Any, Any, Answer]]
+Call = Callable[[NatsSession], Coroutine[Any, Any, Response]]
 
 
 def record(sequence: int, payload: bytes, headers: bytes = b"") -> bytes:

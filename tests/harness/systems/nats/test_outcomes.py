@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.nats.fake import CLOSE, KNOWN, SILENCE, Call, FakeNats, Reply, ask
 
@@ -35,8 +35,8 @@ PUBLISH: Call = lambda session: session.publish("s", 5, name="s-5")  # noqa: E73
 @pytest.mark.parametrize(
     ("answer", "outcome"),
     [
-        ({"stream": "raftstorm", "seq": 7}, Answer(value=5, log_index=7)),
-        ({"stream": "raftstorm", "seq": 7, "duplicate": True}, Answer(value=5, log_index=7)),
+        ({"stream": "raftstorm", "seq": 7}, Response(value=5, log_index=7)),
+        ({"stream": "raftstorm", "seq": 7, "duplicate": True}, Response(value=5, log_index=7)),
         (NOBODY, (Definite, "no-responders")),
         (no(10158), (Refused, "duplicate-under-way")),
         (no(10054), (Definite, "message-too-large")),
@@ -76,13 +76,13 @@ def test_without_a_server_nothing_has_been_sent() -> None:
 def test_stream_creation_is_retried() -> None:
     world = VirtualWorld()
     FakeNats(world, [{"seq": 1}], stream=[NOBODY, no(10059), no(10008), no(10059), KNOWN])
-    assert ask(world, PUBLISH) == [Answer(value=5, log_index=1)]
+    assert ask(world, PUBLISH) == [Response(value=5, log_index=1)]
 
 
 def test_a_late_response_is_not_matched_to_the_next_request() -> None:
     world = VirtualWorld()
     nats = FakeNats(world, [SILENCE, {"seq": 2}])
-    assert ask(world, PUBLISH, PUBLISH) == [(Indefinite, "timeout"), Answer(value=5, log_index=2)]
+    assert ask(world, PUBLISH, PUBLISH) == [(Indefinite, "timeout"), Response(value=5, log_index=2)]
     assert nats.greeted == 2
 
 
@@ -99,7 +99,7 @@ def test_a_stream_is_read_to_its_end(mode: str, asked: list[int], answers: list[
     """`asked`: from which place on it is asked for more."""
     world = VirtualWorld()
     nats = FakeNats(world, answers)
-    assert ask(world, lambda session: session.published("s", mode=mode)) == [Answer(value=[1, 2], log_index=8)]
+    assert ask(world, lambda session: session.published("s", mode=mode)) == [Response(value=[1, 2], log_index=8)]
     questions = [json.loads(request.body) for request in nats.requests]
     assert [question["seq"] for question in questions] == asked
     assert {question["next_by_subj"] for question in questions} == {"log.s"}
@@ -111,8 +111,8 @@ CAS: Call = lambda session: session.cas("k", 1, 2)  # noqa: E731
 @pytest.mark.parametrize(
     ("answers", "outcome"),
     [
-        ([stored(4, 1), {"seq": 9}], Answer(value=2, log_index=9)),
-        ([stored(4, 3)], Answer(value=3, matched=False)),
+        ([stored(4, 1), {"seq": 9}], Response(value=2, log_index=9)),
+        ([stored(4, 3)], Response(value=3, matched=False)),
         ([stored(4, 1), no(10071, "wrong last sequence: 6")], (Refused, "conflict")),
         ([SILENCE], (Definite, "no-hello")),
         ([stored(4, 1), SILENCE], (Indefinite, "timeout")),

@@ -13,7 +13,7 @@ from pamqp.frame import frame_parts, marshal, unmarshal
 from pamqp.header import ContentHeader
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.rabbitmq.session import RabbitSession
 from raftstorm.harness.world import Connection as Stream
 from raftstorm.harness.world import Disconnected
@@ -88,7 +88,7 @@ class FakeRabbit:
         return True
 
 
-Call = Callable[[RabbitSession], Coroutine[Any, Any, Answer]]
+Call = Callable[[RabbitSession], Coroutine[Any, Any, Response]]
 
 
 def node() -> Node:

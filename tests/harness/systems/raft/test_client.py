@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from raftstorm.harness.node import Node
-from raftstorm.harness.system import Answer, Definite, Indefinite
+from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world import Connection
@@ -18,7 +18,7 @@ from raftstorm.harness.world.virtual import VirtualWorld
 HELLO = {"hello": "raftstorm", "node": "n1", "version": 1, "applied": 9}
 CLOSE, SILENCE = "close", "silence"
 
-Call = Callable[[RaftSession], Coroutine[Any, Any, Answer]]
+Call = Callable[[RaftSession], Coroutine[Any, Any, Response]]
 WRITE: Call = lambda kv: kv.write("k", 5)  # noqa: E731
 READ: Call = lambda kv: kv.read("k", mode="sequential", min_index=7)  # noqa: E731
 CAS: Call = lambda kv: kv.cas("k", 5, 6)  # noqa: E731
@@ -85,10 +85,10 @@ def refusal(error: str, definite: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("call", "answer", "outcome"),
     [
-        (WRITE, {"ok": True, "index": 12}, Answer(value=5, log_index=12)),
-        (READ, {"ok": True, "value": None, "index": 7}, Answer(value=None, log_index=7)),
-        (CAS, {"ok": True, "index": 13, "matched": True}, Answer(value=6, log_index=13)),
-        (CAS, {"ok": True, "index": 13, "matched": False, "value": 4}, Answer(value=4, matched=False, log_index=13)),
+        (WRITE, {"ok": True, "index": 12}, Response(value=5, log_index=12)),
+        (READ, {"ok": True, "value": None, "index": 7}, Response(value=None, log_index=7)),
+        (CAS, {"ok": True, "index": 13, "matched": True}, Response(value=6, log_index=13)),
+        (CAS, {"ok": True, "index": 13, "matched": False, "value": 4}, Response(value=4, matched=False, log_index=13)),
         (WRITE, refusal("no-leader", True), (Definite, "no-leader")),
         (WRITE, refusal("overwritten", True), (Definite, "overwritten")),
         (WRITE, refusal("unavailable", False), (Indefinite, "unavailable")),
@@ -166,7 +166,7 @@ def test_the_session_survives_a_reconnect(trouble: Any) -> None:
     fake = FakeNode(world, [trouble, {"ok": True, "index": 12}])
     first, second = ask(world, WRITE, WRITE)
     assert first[0] is Indefinite
-    assert second == Answer(value=5, log_index=12)
+    assert second == Response(value=5, log_index=12)
     assert fake.connections == 2
     assert [(request["seq"], request["opened"]) for request in fake.requests] == [(1, 9), (2, 9)]
 
@@ -176,7 +176,7 @@ def test_a_node_that_died_meanwhile_is_a_definite_failure() -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}])
 
-    async def dies(session: RaftSession) -> Answer:
+    async def dies(session: RaftSession) -> Response:
         fake.server.close()
         await world.sleep(1.0)
         return await session.write("k", 6)

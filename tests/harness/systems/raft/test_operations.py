@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.session import CommandId
-from raftstorm.harness.system import Answer, Definite, Indefinite, Refused
+from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.raft.test_client import HELLO, SILENCE, FakeNode, ask, refusal
 
-Call = Callable[[RaftSession], Coroutine[Any, Any, Answer]]
+Call = Callable[[RaftSession], Coroutine[Any, Any, Response]]
 
 READ = {"op": "read", "key": "k", "mode": "stale", "min_index": 3, "timeout_s": 2.0}
 STALE: dict[str, Any] = {"mode": "stale", "min_index": 3}
@@ -52,7 +52,7 @@ EXCHANGES: list[tuple[Call, dict[str, Any], dict[str, Any], Any]] = [
 def test_exchanges(call: Call, asked: dict[str, Any], says: dict[str, Any], value: Any) -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12, **says}])
-    assert ask(world, call) == [Answer(value=value, log_index=12)]
+    assert ask(world, call) == [Response(value=value, log_index=12)]
     [request] = fake.requests
     in_session = {} if asked["op"] == "read" else {"session": "c-1", "seq": 1, "opened": HELLO["applied"]}
     assert request == {"id": 1, **asked, **in_session}
@@ -85,7 +85,7 @@ def test_a_numbered_command_is_sent_again_as_it_was() -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}, {"ok": True, "index": 12}, {"ok": True, "index": 13}])
 
-    async def twice(session: RaftSession) -> Answer:
+    async def twice(session: RaftSession) -> Response:
         number = await session.next_number()
         assert number == CommandId("c-1", 1, 9)
         for _ in range(2):
@@ -101,7 +101,7 @@ def test_a_command_in_a_session_of_its_own() -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}, {"ok": True, "index": 13}])
 
-    async def alone(session: RaftSession) -> Answer:
+    async def alone(session: RaftSession) -> Response:
         assert await session.next_number("x") == CommandId("x", 1, 9)
         await session.enqueue("k", 1)
         return await session.numbered(await session.next_number("y")).enqueue("k", 2)
