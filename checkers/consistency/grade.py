@@ -219,12 +219,12 @@ def _eventual(history: History, reads_from: ReadsFrom) -> LevelResult:
 def restart_indexes(history: History) -> list[int]:
     """Returns the event indexes at which a node's state may have rolled back because it stopped or started.
 
-    During a `restart` fault that is every index, because the individual restarts have no events.
+    During a `restart` or `trigger` fault that is every index, because the individual restarts have no events.
     """
     found = {event.index for event in history.nemesis if event.f in _RESTARTING_FAULTS or event.type is EventType.INFO}
     begun: dict[str | None, int] = {}
     for event in history.nemesis:
-        if event.f != "restart":
+        if event.f not in ("restart", "trigger"):
             continue
         if event.fault not in begun:
             begun[event.fault] = event.index

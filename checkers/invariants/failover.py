@@ -21,7 +21,7 @@ from raftstorm.checkers.invariants.outages import NS, done_ns, is_served, is_wri
 from raftstorm.checkers.invariants.recovery import Window
 
 STOPPING_FAULTS: Final = ("kill", "pause", "power")
-OPAQUE_FAULTS: Final = ("membership", "replace", "restart")
+OPAQUE_FAULTS: Final = ("membership", "replace", "restart", "trigger")
 """While one of these is active, the history does not show which nodes can vote."""
 DEFERRED: Final = ("after_effects", "torn")
 """Faults with these parameters wait for the node to act, so they start only when they are confirmed."""

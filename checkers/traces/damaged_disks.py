@@ -10,7 +10,7 @@ from raftstorm.checkers.traces.records import Traces
 
 _KEEP_DISKS: Final = frozenset(
     {"clock", "cpu", "kill", "membership", "memory", "packets", "partition", "pause", "power", "replace", "reset"}
-    | {"restart"}
+    | {"restart", "trigger"}
 )
 """Kinds of fault that change nothing that is on a disk. (A replaced machine shows in its trace.)"""
 _FAILING: Final = frozenset({"slow", "full", "write-fails", "sync-fails", "read-fails"})

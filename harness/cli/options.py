@@ -77,6 +77,7 @@ SEARCH: Final = (
     ("time-limit", float, "Length of each run's main phase in virtual seconds.  [default: 20]"),
     ("call-timeout", float, "How long a client waits for a response, in virtual seconds.  [default: 3]"),
     ("bug", str, "Start the nodes with a deliberate bug."),
+    ("node-settings", str, "Fixed node settings: NAME=VALUE, comma-separated.  [default: random]"),
     ("node-source", str, "Run the node from this folder instead of the bundled one."),
     ("node-command", str, "Simulate another Raft library through this adapter command (raftstorm docs node-protocol)."),
 )

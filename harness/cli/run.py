@@ -54,6 +54,7 @@ from raftstorm.harness.run.config.plan import Plan
     help="sim: give each run a random subset and intensity of faults.  [default: with all kinds]",
 )
 @click.option("--fork", help="sim: SECONDS:SALT[:STREAM+...], comma-separated: reseed random streams at that time.")
+@click.option("--node-settings", help="sim: NAME=VALUE, comma-separated, such as max_inflight=1.  [default: random]")
 @click.option("--system", help="The system under test: a name, FILE.py or module:NAME.  [default: raft]")
 @click.option("--nodes", type=int, help="Number of nodes.  [default: 5; ssh: all hosts]")
 @click.option("--concurrency", help="Clients for each workload; 3n means three per node.  [default: 2n]")

@@ -1,7 +1,7 @@
 """Reduce a failing simulated run to the smallest one that fails in the same way.
 
-The run is first converted to a script of its operations and effective faults. Then time, faults, operations and nodes
-are removed in rounds, for as long as the failure remains.
+The run is first converted to a script of its operations and effective faults. Then time, faults, trigger steps,
+node settings, operations and nodes are removed in rounds, for as long as the failure remains.
 
 A scripted run differs slightly from the original, because it lacks the faults that had no effect. If it does not fail,
 it is retried with different network and disk timings (forks of the `network` and `machine` streams).
@@ -25,6 +25,8 @@ from raftstorm.harness.execution.in_memory import evidence_of, judge_simulated
 from raftstorm.harness.exploring.ddmin import ddmin
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.trial import Finding, Trial, TrialRunner, first_findings, unknown_reasons
+from raftstorm.harness.nemesis.details import STEPS
+from raftstorm.harness.nemesis.trigger import restrict_steps, simpler_steps
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names
 from raftstorm.harness.script import Script, ScriptedFault, script_from_history
@@ -76,6 +78,9 @@ class Scenario:
 
     def with_operations(self, operations: Iterable[Invocation]) -> Scenario:
         return replace(self, script=replace(self.script, operations=tuple(operations)))
+
+    def with_settings(self, settings: Iterable[str]) -> Scenario:
+        return replace(self, experiment=msgspec.structs.replace(self.experiment, node_settings=tuple(settings)))
 
     def with_fork(self, fork: str) -> Scenario:
         experiment = msgspec.structs.replace(self.experiment, fork=(*self.experiment.fork, fork))
@@ -170,6 +175,7 @@ class Shrinker:
 
     def _shrink_once(self, scenario: Scenario) -> Scenario:
         scenario = self._remove_faults(self._shorten(scenario))
+        scenario = self._remove_settings(self._simplify_triggers(scenario))
         scenario = self._remove_operations(self._shorten(scenario))
         if not self._needs_nodes:
             fewer = self._first_of("reducing nodes", scenario, list(_fewer_nodes(scenario)))
@@ -180,6 +186,23 @@ class Shrinker:
     def _remove_faults(self, scenario: Scenario) -> Scenario:
         self._begin("reducing faults", scenario)
         return scenario.with_faults(ddmin(scenario.script.faults, self._ddmin_test(scenario.with_faults)))
+
+    def _simplify_triggers(self, scenario: Scenario) -> Scenario:
+        for position in range(len(scenario.script.faults)):
+            while candidates := [*_simpler_triggers(scenario, position)]:
+                simpler = self._first_of("reducing trigger steps", scenario, candidates)
+                if simpler is scenario:
+                    break
+                scenario = simpler
+        return scenario
+
+    def _remove_settings(self, scenario: Scenario) -> Scenario:
+        if not scenario.experiment.node_settings:
+            return scenario
+        self._begin("reducing node settings", scenario)
+        return scenario.with_settings(
+            ddmin(scenario.experiment.node_settings, self._ddmin_test(scenario.with_settings))
+        )
 
     def _remove_operations(self, scenario: Scenario) -> Scenario:
         """Keep at least one operation, because the workloads generate their own for an empty script."""
@@ -233,6 +256,15 @@ def _timing_variants(scenario: Scenario, count: int, at_s: Sequence[float]) -> I
     for salt in range(1, count + 1):
         at = f"{at_s[salt % len(at_s)]:.6f}".rstrip("0").rstrip(".")
         yield scenario.with_fork(f"{at}:{salt}:{'+'.join(TIMING_STREAMS)}")
+
+
+def _simpler_triggers(scenario: Scenario, position: int) -> Iterator[Scenario]:
+    faults = scenario.script.faults
+    fault = faults[position]
+    if fault.kind == "trigger" and fault.exact is not None:
+        for steps in simpler_steps(fault.exact[STEPS]):
+            simpler = replace(fault, exact={STEPS: steps})
+            yield scenario.with_faults((*faults[:position], simpler, *faults[position + 1 :]))
 
 
 def truncate(scenario: Scenario, limit_s: float) -> Scenario:
@@ -315,6 +347,8 @@ class _ProcessMap:
 def _restrict_targets(exact: Mapping[str, Any], names: Mapping[str, str]) -> Mapping[str, Any] | None:
     """Map a fault's targets to the remaining nodes. Returns None if none are left."""
     targets = dict(exact)
+    if STEPS in exact:
+        targets[STEPS] = restrict_steps(exact[STEPS], names)
     if "nodes" in exact:
         targets["nodes"] = [names[node] for node in exact["nodes"] if node in names]
     if "groups" in exact:
@@ -325,7 +359,7 @@ def _restrict_targets(exact: Mapping[str, Any], names: Mapping[str, str]) -> Map
             [names[node] for node in link] for link in exact["links"] if all(node in names for node in link)
         ]
     empty = (
-        any(name in targets and not targets[name] for name in ("nodes", "links"))
+        any(name in targets and not targets[name] for name in ("nodes", "links", STEPS))
         or len(targets.get("groups", (0, 0))) < 2
     )
     return None if empty else targets

@@ -1,7 +1,8 @@
 """Aligns scheduled faults with each other, because some bugs need two faults within a fraction of a second.
 
-Independent tracks produce such a coincidence about once in a hundred faults. So at certain triggers, the nearest fault
-of another kind is moved there as a companion. The number of faults stays the same.
+Independent tracks produce such a coincidence about once in a hundred faults. So at certain moments, the nearest fault
+of another kind is moved there as a companion. The number of faults stays the same. Unlike triggers (trigger.py), this
+needs no view of the protocol, so it also works on real nodes.
 
 When the leader is isolated:
 
@@ -34,23 +35,23 @@ from raftstorm.harness.nemesis.time_slots import Slot, Window
 
 @dataclass(frozen=True)
 class Companion:
-    """A fault that is moved next to a trigger."""
+    """A fault that is moved next to an anchor fault."""
 
     kind: str
     variants: tuple[str, ...] = ()
     """The variants to choose from. If empty, the fault keeps its own."""
     lag_s: tuple[float, float] = (0.0, 0.0)
-    """The time from the trigger to the companion's start."""
+    """The time from the anchor to the companion's start."""
     lasts_s: tuple[float, float] | None = None
     """The companion's duration. If None, the fault keeps its own."""
     outlasted_s: tuple[float, float] | None = None
-    """The triggering fault is extended to end at least this long after the companion."""
+    """The anchor is extended to end at least this long after the companion."""
     outlasts_s: tuple[float, float] | None = None
-    """The companion ends this long after the triggering fault."""
+    """The companion ends this long after the anchor."""
 
 
 @dataclass(frozen=True)
-class Trigger:
+class Coincidence:
     """The start, or with `at_end` the end, of a fault that attracts a companion."""
 
     kind: str
@@ -62,8 +63,8 @@ class Trigger:
     at_end: bool = False
 
 
-TRIGGERS: Final = (
-    Trigger(
+COINCIDENCES: Final = (
+    Coincidence(
         "partition",
         ("isolate-leader",),
         share=0.85,
@@ -79,7 +80,7 @@ TRIGGERS: Final = (
             Companion("packets", ("clogged-node",), lag_s=(-0.05, 0.0), outlasts_s=(0.0, 0.1)),
         ),
     ),
-    Trigger(
+    Coincidence(
         "partition",
         (),
         share=0.6,
@@ -90,7 +91,7 @@ TRIGGERS: Final = (
         ),
         at_end=True,
     ),
-    Trigger(
+    Coincidence(
         "packets",
         tuple(
             f"{shape}-{scope}" for shape in ("slow", "reordering", "duplicating") for scope in ("everywhere", "groups")
@@ -109,23 +110,24 @@ def align_faults(
     tracks: Mapping[str, Sequence[Slot]],
     kinds: Mapping[str, FaultKind],
     window: Window,
-    extra_triggers: Sequence[Trigger] = (),
 ) -> dict[str, list[Slot]]:
-    """Return the tracks with companions moved to their triggers. No fault is moved twice."""
+    """Return the tracks with companions moved to their anchors. No fault is moved twice."""
     unmoved = {name: list(track) for name, track in tracks.items()}
     moved: dict[str, list[Slot]] = {name: [] for name in tracks}
-    for trigger in (*extra_triggers, *TRIGGERS):
+    for coincidence in COINCIDENCES:
         possible = [
-            _with_available_variants(companion, kinds) for companion in trigger.companions if companion.kind in kinds
+            _with_available_variants(companion, kinds)
+            for companion in coincidence.companions
+            if companion.kind in kinds
         ]
-        for index, anchor in enumerate(unmoved.get(trigger.kind, ())):
+        for index, anchor in enumerate(unmoved.get(coincidence.kind, ())):
             candidates = [companion for companion in possible if companion is not None and unmoved[companion.kind]]
-            matches = not trigger.variants or anchor.variant in trigger.variants
-            if matches and candidates and rng.random() < trigger.share:
+            matches = not coincidence.variants or anchor.variant in coincidence.variants
+            if matches and candidates and rng.random() < coincidence.share:
                 companion = rng.choice(candidates)
-                at_s = anchor.end_s if trigger.at_end else anchor.begin_s
+                at_s = anchor.end_s if coincidence.at_end else anchor.begin_s
                 others = unmoved[companion.kind]
-                moved_slot, unmoved[trigger.kind][index] = _move(
+                moved_slot, unmoved[coincidence.kind][index] = _move(
                     rng, companion, others.pop(_nearest_index(others, at_s)), anchor, at_s, window
                 )
                 moved[companion.kind].append(moved_slot)
@@ -148,7 +150,7 @@ def _nearest_index(slots: Sequence[Slot], at_s: float) -> int:
 def _move(
     rng: Random, companion: Companion, slot: Slot, anchor: Slot, at_s: float, window: Window
 ) -> tuple[Slot, Slot]:
-    """Move `slot` to the trigger at `at_s`. Return it and the triggering fault, which may have been extended."""
+    """Move `slot` to the anchor's `at_s`. Return it and the anchor, which may have been extended."""
     begin_s = window.clamp(at_s + rng.uniform(*companion.lag_s))
     lasts_s = rng.uniform(*companion.lasts_s) if companion.lasts_s else slot.end_s - slot.begin_s
     end_s = window.clamp(begin_s + lasts_s)

@@ -21,7 +21,8 @@ EXACT: Final = "exact"
 """The variant that the history records for exact faults."""
 AFTER_EFFECTS: Final = "after_effects"
 TORN: Final = "torn"
-DELAYED_DETAILS: Final = frozenset({AFTER_EFFECTS, TORN})
+STEPS: Final = "steps"
+DELAYED_DETAILS: Final = frozenset({AFTER_EFFECTS, TORN, STEPS})
 """Details that delay a fault's effect. A replay starts such a fault when it was requested, since it will wait again."""
 MIN_BYTES_PER_S: Final = 1000
 """At a lower bandwidth, a full-size packet takes more than 1.5 seconds."""

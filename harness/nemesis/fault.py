@@ -56,6 +56,8 @@ class Variant(NamedTuple):
     """It needs time to have an effect, so schedules never keep it short."""
     simulated: bool = True
     """False excludes it from the random schedules of simulated runs."""
+    min_duration_s: float = 0.0
+    """It needs this much time whatever the interval, so schedules also space such faults further apart."""
 
 
 SINGLE_TARGETS: Final = ("one", "leader", "deposed", "node", "link")

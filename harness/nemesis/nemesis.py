@@ -73,7 +73,7 @@ class Nemesis:
     def look(self) -> ClusterView:
         """Return the state from which faults are planned. A leader that is down or paused does not count."""
         statuses = self._statuses()
-        busy = frozenset(name for lifecycle in self._lifecycles.values() for name in lifecycle.held)
+        busy = self.busy_nodes()
         leader = leader_of(statuses) or self._random_ready_node(statuses, busy)
         membership = self._capabilities.membership
         leavers_end = membership is not None and membership.leavers_end
@@ -83,6 +83,10 @@ class Nemesis:
             tuple(statuses), None if leader in busy else leader, busy, leavers_end, deposed=self._deposed
         )
         return replace(view, spared=self._quorum_recovery.needed(view, self._world.now()))
+
+    def busy_nodes(self) -> frozenset[str]:
+        """Return the nodes that an active fault holds."""
+        return frozenset(name for lifecycle in self._lifecycles.values() for name in lifecycle.held)
 
     def _random_ready_node(self, statuses: Mapping[str, Status | None], busy: frozenset[str]) -> str | None:
         """Chooses a stand-in for the leader of a system that does not report one."""

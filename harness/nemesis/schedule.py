@@ -18,7 +18,7 @@ from itertools import accumulate
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.coincidences import Trigger, align_faults
+from raftstorm.harness.nemesis.coincidences import align_faults
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault import FaultKind, Variant, has_single_target
 from raftstorm.harness.nemesis.load_shaping import load_changes
@@ -43,6 +43,8 @@ GROUP_SIZE: Final = (2, 4)
 STAGGER: Final = (0.05, 0.15)
 """The time between consecutive starts, or ends, within a group, in intervals."""
 INTERVAL_S: Final = 5.0
+MAX_OVERLAP: Final = 3
+"""The mean number of active faults of a kind whose variants have a minimum duration."""
 FEW_KINDS: Final = 4
 
 
@@ -81,19 +83,17 @@ def generate_schedule(
     rarity: float = 1.0,
     shape: str = RANDOM,
     load: float = 0.0,
-    triggers: Sequence[Trigger] = (),
 ) -> list[ScheduledCommand]:
     """Return a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
 
     `interval_s` is the mean time between faults of one kind, and also scales their durations. `rarity` spaces them
     further apart without making them longer. A non-zero `load` is the normal request rate, and enables load shaping.
-    `triggers` adds to the default coincidences.
     """
     window, pace = fault_window(time_limit_s), Pace(interval_s, rarity)
     generate_track = _swizzled_track if shape == SWIZZLED else _random_track
     tracks = {name: generate_track(rng, kinds[name], window, pace) for name in sorted(kinds)}
     if shape == RANDOM:
-        tracks = align_faults(rng, tracks, kinds, window, triggers)
+        tracks = align_faults(rng, tracks, kinds, window)
     slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)
     loads = load_changes(rng, tracks.get("partition", ()), load, window) if load else ()
     changes = [ScheduledCommand(change.at_s, Load(change.per_second)) for change in loads]
@@ -169,9 +169,10 @@ def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> l
     last_s = window.end_s - min(BRIEF[1] * pace.interval_s, window.seconds / 2)
     while at_s <= last_s:
         variant = variants.next()
-        end_s = at_s + pace.interval_s * _duration(rng, kind.variants[variant])
+        min_duration_s = kind.variants[variant].min_duration_s
+        end_s = at_s + max(pace.interval_s * _duration(rng, kind.variants[variant]), min_duration_s)
         slots.append(Slot(at_s, min(end_s, window.end_s), kind.name, variant))
-        at_s += pace.spacing_s * rng.uniform(0.5, 1.5)
+        at_s += max(pace.spacing_s, min_duration_s / MAX_OVERLAP) * rng.uniform(0.5, 1.5)
     return slots
 
 

@@ -6,11 +6,12 @@ from what the harness intended. `fault` arguments are fault ids, and `names` are
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, Protocol
 
+from raftstorm.harness.node.trigger_steps import Step
 from raftstorm.harness.on_nodes.impairment import Impairment
 
 IN_FORCE: Final = "in_force_after_s"
@@ -172,6 +173,31 @@ class Replacements(Protocol):
     async def verify_healed(self) -> Evidence: ...
 
 
+class TriggerChain(Protocol):
+    """The armed steps of one trigger fault."""
+
+    @property
+    def targets(self) -> tuple[str, ...]:
+        """The nodes that its steps have hit so far."""
+
+    @property
+    def held(self) -> tuple[str, ...]:
+        """The nodes that no exclusive fault may hit at the moment."""
+
+    async def wait_first_step(self, timeout_s: float) -> Evidence: ...
+
+    async def stop(self) -> Evidence:
+        """Disarm the remaining steps and undo the active ones. Idempotent."""
+
+
+class Triggers(Protocol):
+    """Injects faults at protocol events, which only the simulator can observe."""
+
+    def arm(self, fault: str, steps: Sequence[Step]) -> TriggerChain: ...
+
+    async def verify_healed(self) -> Evidence: ...
+
+
 class Resets(Protocol):
     """Resets TCP connections between nodes."""
 
@@ -233,6 +259,7 @@ class Capabilities:
     resets: Resets | None = None
     limits: Limits | None = None
     shell: Shell | None = None
+    triggers: Triggers | None = None
 
     def without(self, names: Iterable[str]) -> Capabilities:
         """Return a copy with the named capabilities removed."""

@@ -12,6 +12,7 @@ import msgspec
 from raftstorm.harness.client import Invocation
 from raftstorm.harness.generator.base import NS
 from raftstorm.harness.nemesis.commands import Load, Note
+from raftstorm.harness.nemesis.details import STEPS
 from raftstorm.harness.script.format import format_comment
 from raftstorm.harness.script.timeline import MAX, Script, ScriptedFault, TimedCommand
 
@@ -33,7 +34,14 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
     if fault.variant is not None:
         yield f"variant = {toml(fault.variant)}\n"
     for name, value in (fault.exact or {}).items():
-        yield f"{name} = {toml(value)}\n"
+        is_steps = fault.kind == "trigger" and name == STEPS
+        yield f"{name} = {_step_list(value) if is_steps else toml(value)}\n"
+
+
+def _step_list(steps: Iterable[Mapping[str, Any]]) -> str:
+    """Formats the steps of a trigger, one per line."""
+    tables = (", ".join(f"{name} = {toml(value)}" for name, value in step.items()) for step in steps)
+    return "[\n" + "".join(f"  {{{table}}},\n" for table in tables) + "]"
 
 
 def _command_lines(entry: TimedCommand) -> Iterator[str]:

@@ -17,6 +17,9 @@ from raftstorm.harness.shell.corruption import file_patterns, majority_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Damage
 from raftstorm.harness.simulation.machine import DiskSpeed, Machine
+from raftstorm.harness.simulation.triggers.actions import ActionContext
+from raftstorm.harness.simulation.triggers.chain import SimulatedTriggers
+from raftstorm.harness.simulation.triggers.message_faults import MessageFaults
 from raftstorm.harness.world.virtual import NS
 
 RESTART_S: Final = 0.05
@@ -26,9 +29,15 @@ ANSWER_S: Final = 10.0
 """How long a process may take to recover and take part after its start."""
 
 
-def capabilities(cluster: SimulatedCluster) -> Capabilities:
+def capabilities(cluster: SimulatedCluster, busy: Callable[[], Collection[str]] | None = None) -> Capabilities:
+    """Triggers make the network remember messages, so they are offered only with `busy` (see `SimulatedTriggers`)."""
     system, processes = SimulatedSystem(cluster), SimulatedProcesses(cluster)
     membership = system.membership(cluster.world, cluster.nodes)
+    replacements = system.replacements(cluster.world, cluster.nodes, processes, membership)
+    triggers = None
+    if busy is not None:
+        cluster.network.filter = messages = MessageFaults(cluster.world, cluster.network, cluster.implementation.codec)
+        triggers = SimulatedTriggers(ActionContext(cluster, messages, processes, membership, replacements), busy)
     return Capabilities(
         network=SimulatedNetwork(cluster),
         processes=processes,
@@ -37,7 +46,8 @@ def capabilities(cluster: SimulatedCluster) -> Capabilities:
         power=SimulatedPower(cluster),
         disks=SimulatedDisks(cluster),
         membership=membership,
-        replacements=system.replacements(cluster.world, cluster.nodes, processes, membership),
+        replacements=replacements,
+        triggers=triggers,
     )
 
 

@@ -7,7 +7,7 @@ Each part draws from its own stream of the world's seed.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -27,6 +27,7 @@ from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.simulation.network import Network
 from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.simulation.safety import Safety
+from raftstorm.harness.simulation.triggers.events import ProtocolEvents
 from raftstorm.harness.system import Status
 from raftstorm.harness.systems.raft import RaftSystem
 from raftstorm.harness.world import World
@@ -76,6 +77,7 @@ class SimulatedCluster:
         self.safety = Safety(self.implementation, world.now, world.halt, self._rafts, fastest)
         self.safety.application = self.implementation.application_checker(self.safety, next(iter(configs.values())))
         self.observer = observer
+        self.events = ProtocolEvents(self.implementation.codec)
         self.network = Network(world, world.random("network"), self.implementation.codec, self._deliver, observer)
         self.machines = {
             name: Machine(self, config, world.random(f"machine-{name}"), clocks.get(name, Oscillator()))
@@ -135,6 +137,7 @@ class ClientPort:
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._connections: dict[int, _ServerSide] = {}
+        self._callbacks: dict[int, Callable[[dict[str, Any]], None]] = {}
         self._number = 0
 
     @property
@@ -151,6 +154,14 @@ class ClientPort:
         self._machine.give(lambda node, clocks: side.greet(node.config.node, node.replica.applied))
         return client
 
+    def submit(self, request: Mapping[str, Any], on_response: Callable[[dict[str, Any]], None]) -> int:
+        """Delivers a request at this very instant, on a new connection. Returns the connection, to be closed."""
+        self._number += 1
+        connection = self._number
+        self._callbacks[connection] = on_response
+        self.requested(connection, _encode({"id": 1, **request}))
+        return connection
+
     def requested(self, connection: int, line: bytes) -> None:
         request, checker = _decode(line), self._machine._context.safety.application
 
@@ -166,7 +177,7 @@ class ClientPort:
         self._machine.give(ask)
 
     def closed_by_client(self, connection: int) -> None:
-        if self._connections.pop(connection, None) is not None:
+        if self._connections.pop(connection, None) or self._callbacks.pop(connection, None):
             self._machine.give(lambda node, clocks: self._notify_closed(node, connection))
 
     def _notify_closed(self, node: Any, connection: int) -> Any:
@@ -178,10 +189,13 @@ class ClientPort:
         side = self._connections.get(connection)
         if side is not None:
             side.send(response)
+        elif connection in self._callbacks:
+            self._callbacks[connection](response)
 
     def hang_up(self) -> None:
         """Breaks all connections after the process has exited."""
         connections, self._connections = self._connections, {}
+        self._callbacks.clear()
         for side in connections.values():
             side.hang_up()
 

@@ -11,6 +11,7 @@ from raftstorm.harness.nemesis.disk import CORRUPTIONS
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.membership import HAND_OVER
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
+from raftstorm.harness.node.trigger_steps import MEMBERSHIP_ACTIONS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.interface import Implementation
@@ -54,6 +55,8 @@ def restrict_faults(plan: Plan, features: Set[str]) -> Plan:
 def _is_supported(kind: str, variant: str, features: Set[str]) -> bool:
     if kind == "membership":
         return ("transfer" if variant == HAND_OVER else "membership") in features
-    if kind == "replace" or (kind == "disk" and variant.startswith(CORRUPTIONS)):
+    if kind == "trigger" and variant in (*MEMBERSHIP_ACTIONS, "transfer"):
+        return ("transfer" if variant == "transfer" else "membership") in features
+    if "replace" in (kind, variant) or (kind == "disk" and variant.startswith(CORRUPTIONS)):
         return APPLICATION in features
     return True

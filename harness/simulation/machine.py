@@ -27,6 +27,7 @@ from raftstorm.harness.simulation.interface import (
 from raftstorm.harness.simulation.network import Network
 from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.simulation.safety import Safety, Violation
+from raftstorm.harness.simulation.triggers.events import ProtocolEvents
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 Feed = Callable[[Node, Clocks], list[Effect]]
@@ -66,6 +67,8 @@ class MachineContext(Protocol):
     def network(self) -> Network: ...
     @property
     def safety(self) -> Safety: ...
+    @property
+    def events(self) -> ProtocolEvents: ...
     def reply(self, machine: Machine, connection: int, response: dict[str, Any]) -> None: ...
     @property
     def observer(self) -> Observer | None: ...
@@ -102,6 +105,7 @@ class Machine:
         self.removed_segments = 0
         self._context = context
         self._world = context.world
+        self._events = context.events
         self._rng = rng
         self._oscillator = oscillator
         self._inbox: list[Callable[[], None]] = []
@@ -179,6 +183,8 @@ class Machine:
         self.disk.wipe()
         self.config = replace(self.config, voters=voters)
         self._context.safety.rules.on_replace(self.name)
+        if self._context.network.filter is not None:
+            self._context.network.filter.on_replace(self.name)
         return files
 
     def _end(self) -> None:
@@ -202,6 +208,7 @@ class Machine:
             waiting()
 
     def _notify(self, event: str, **fields: Any) -> None:
+        self._events.emit(event, self.name)
         if self._context.observer is not None:
             self._context.observer.on_event(self.name, event, **fields)
 
@@ -221,6 +228,8 @@ class Machine:
 
         def receive(node: Node, clocks: Clocks) -> list[Effect]:
             self._context.safety.on_receive(node, sender, message, clocks)
+            if self._events.listeners:
+                self._events.emit_message("receive", self.name, sender, message)
             return node.peer_message(sender, message, clocks)
 
         self.give(receive)
@@ -240,9 +249,13 @@ class Machine:
             self.give(node_input)
 
     def _step(self, node: Node, node_input: Feed) -> None:
+        safety, installed = self._context.safety, self._context.safety.installed
         try:
+            before = self._events.sample(node.raft) if self._events.listeners else None
             effects = node_input(node, self.clocks())
-            self._context.safety.on_step(node)
+            safety.on_step(node)
+            if before is not None:
+                self._events.emit_changes(before, node.raft, safety.installed > installed)
             if self._context.observer is not None:
                 self._notify_state(node)
             self._execute(node, effects)
@@ -313,6 +326,8 @@ class Machine:
     def _send(self, node: Node, effect: Effect) -> None:
         self._context.safety.on_send(self.name, effect.peer, effect.message)
         self._context.network.send(self.name, effect.peer, effect.message)
+        if self._events.listeners:
+            self._events.emit_message("send", self.name, effect.peer, effect.message)
 
     def _reply(self, node: Node, effect: Effect) -> None:
         if (application := self._context.safety.application) is not None:
@@ -327,15 +342,18 @@ class Machine:
         if self.crash_torn and self.disk.can_tear(effect.file):
             self._fail_power(tear=effect.file)
             return
+        self._events.emit("sync", self.name)
         last_ready = self._context.safety.rules.last_ready(self.name)
         self._when_done(node, self.speed.sync_s, effect.token, partial(self._synced, effect.file, size, last_ready))
 
     def _synced(self, file: str, size: int, last_ready: int) -> None:
         self.disk.synced(file, size)
         self._context.safety.rules.on_synced(self.name, last_ready)
+        self._events.emit("synced", self.name)
 
     def _replace(self, node: Node, effect: Effect) -> None:
         self.disk.begin_replace(effect.file, effect.data)
+        self._events.emit("save-snapshot", self.name)
         done = partial(self.disk.replaced, effect.file, effect.data)
         self._when_done(node, self.speed.replace_s, effect.token, done)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import NO_IMPAIRMENT, Impairment
@@ -20,6 +20,25 @@ from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
 Deliver = Callable[[str, str, Any], None]
+
+
+class Packet(NamedTuple):
+    """A serialized message at the end of its link."""
+
+    sender: str
+    to: str
+    number: int
+    data: bytes
+
+
+class MessageFilter(Protocol):
+    """Lets trigger faults intercept messages."""
+
+    def admits(self, packet: Packet) -> bool:
+        """Returns False to withhold a message, which must later be passed to `Network.release` or `Network.lose`."""
+
+    def interferes(self, sender: str, to: str) -> bool: ...
+    def on_replace(self, name: str) -> None: ...
 
 
 class Interceptor(Protocol):
@@ -67,6 +86,7 @@ class Network:
         self._directions: dict[tuple[str, str], _Direction] = {}
         self._cached: tuple[object, bytes] = (None, b"")
         self.interceptor: Interceptor | None = None
+        self.filter: MessageFilter | None = None
         self.sent = 0
         self.dropped: dict[Link, int] = {}
         """Messages lost in cuts, by link."""
@@ -124,8 +144,18 @@ class Network:
         self._world.call_at(at, lambda: self._arrive(sender, to, number, data))
 
     def _arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
+        if self.filter is not None and not self.filter.admits(Packet(sender, to, number, data)):
+            return
         if self.interceptor is None or self.interceptor.admits(number, sender, to, data):
             self.arrive(sender, to, number, data)
+
+    def release(self, packet: Packet) -> None:
+        """Delivers a message that the filter has withheld or copied."""
+        if self.interceptor is None or self.interceptor.admits(packet.number, packet.sender, packet.to, packet.data):
+            self.arrive(*packet)
+
+    def lose(self, packet: Packet) -> None:
+        self._lose(packet.number, packet.sender, packet.to)
 
     def arrive(self, sender: str, to: str, number: int, data: bytes) -> None:
         """Delivers a message, or drops it if the link is cut."""
@@ -181,7 +211,7 @@ class Network:
 
     def is_fair(self, sender: str, to: str) -> bool:
         """Returns True if the link is neither cut, impaired nor intercepted."""
-        intercepted = self.interceptor is not None and self.interceptor.interferes(sender, to)
+        intercepted = any(each is not None and each.interferes(sender, to) for each in (self.interceptor, self.filter))
         return self.hears(sender, to) and self.direction(sender, to).hindrance is NO_IMPAIRMENT and not intercepted
 
     def has_heard(self, sender: str, to: str, since: int) -> bool:

@@ -45,11 +45,12 @@ from raftstorm.harness.simulation.final_checks import FinalChecks
 from raftstorm.harness.simulation.implementations import open_implementation, restrict_faults, supported_kinds
 from raftstorm.harness.simulation.interface import (
     Implementation,
+    NodeSettings,
 )
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.message_log import ClusterObserver
 from raftstorm.harness.simulation.safety import Violation
-from raftstorm.harness.simulation.themes import Theme, draw_theme
+from raftstorm.harness.simulation.tunables import apply_settings, choose_extremes
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
 PEACE_S: Final = 3.0
@@ -127,15 +128,17 @@ class Simulation:
         self._world = VirtualWorld(experiment.seed, forks=experiment.forks) if world is None else world
         rng = self._world.random("swarm-nodes")
         plan = replace(plan, kinds=swarm.simulated(plan.kinds))
-        theme = None
         if experiment.swarm:
-            rng_of_faults = self._world.random("swarm-faults")
-            theme = draw_theme(rng_of_faults, plan.kinds)
-            plan = _swarm_plan(rng_of_faults, plan, theme, leases="leases" in self._implementation.features)
-        self._plan, experiment = plan, plan.experiment
+            plan = _swarm_plan(
+                self._world.random("swarm-faults"), plan, leases="leases" in self._implementation.features
+            )
         names = plan.node_names
-        configs = swarm.configurations(rng, names, experiment.bug, theme, **experiment.node_config)
-        oscillators = swarm.oscillators(rng, names, experiment.drift, theme)
+        configs = swarm.configurations(rng, names, experiment.bug, **experiment.node_config)
+        if experiment.swarm:
+            plan = _with_extremes(self._world.random("swarm-settings"), plan, configs[names[0]])
+        self._plan, experiment = plan, plan.experiment
+        configs = {name: apply_settings(config, experiment.node_settings) for name, config in configs.items()}
+        oscillators = swarm.oscillators(rng, names, experiment.drift)
         self.cluster = SimulatedCluster(
             self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
         )
@@ -190,7 +193,10 @@ class Simulation:
         liveness_task = world.spawn(liveness.run(), name="watch")
         with self._phase("waiting for a leader"):
             await wait_leader(world, monitor, LEADER_DEADLINE_S)
-        environment = Environment(world, system, cluster.nodes, capabilities(cluster))
+        has_triggers = "trigger" in self._plan.kinds
+        environment = Environment(
+            world, system, cluster.nodes, capabilities(cluster, self._busy_nodes if has_triggers else None)
+        )
         manual_kinds = (
             swarm.simulated(supported_kinds(kinds_for(environment.capabilities), cluster.implementation.features))
             if self._steered
@@ -228,6 +234,10 @@ class Simulation:
         if not coordinator.caught_up:
             what = "not every node has caught up with what is committed, long after all faults ended"
             self._find("liveness", "everybody-catches-up", what)
+
+    def _busy_nodes(self) -> frozenset[str]:
+        assert self.conductor is not None
+        return self.conductor.busy_nodes()
 
     def _on_status(self, status: bytes) -> None:
         """Records a polled node status and reports progress."""
@@ -289,22 +299,31 @@ class Simulation:
 WALL_BASE_NS: Final = 1_700_000_000 * NS
 
 
-def _swarm_plan(rng: Random, plan: Plan, theme: Theme | None, *, leases: bool) -> Plan:
-    kinds = swarm.some_kinds(rng, plan.kinds, theme)
+def _swarm_plan(rng: Random, plan: Plan, *, leases: bool) -> Plan:
+    kinds = swarm.some_kinds(rng, plan.kinds)
     workloads = swarm.some_workloads(rng, plan.workloads)
     read_mode = swarm.read_mode(rng) if leases else None
-    concurrency = swarm.concurrency(rng, theme)
+    concurrency = swarm.concurrency(rng)
     requested = plan.experiment
     experiment = msgspec.structs.replace(
         requested,
         nemesis=tuple(kinds),
-        nemesis_interval=max(round(requested.interval_s * swarm.interval_factor(rng, theme), 3), 0.5),
+        nemesis_interval=max(round(requested.interval_s * swarm.interval_factor(rng), 3), 0.5),
         workload=tuple(workload.name for workload in workloads),
         read_mode=requested.read_mode or read_mode,
         concurrency=requested.concurrency or concurrency,
     )
-    occasions = () if theme is None else theme.occasions
-    return replace(plan, experiment=experiment, kinds=kinds, workloads=workloads, occasions=occasions)
+    return replace(plan, experiment=experiment, kinds=kinds, workloads=workloads)
+
+
+def _with_extremes(rng: Random, plan: Plan, config: NodeSettings) -> Plan:
+    """Adds random node settings to those that the user has fixed."""
+    experiment = plan.experiment
+    fixed = {*experiment.node_config, *(setting.partition("=")[0] for setting in experiment.node_settings)}
+    chosen = [setting for setting in choose_extremes(rng, config) if setting.partition("=")[0] not in fixed]
+    return replace(
+        plan, experiment=msgspec.structs.replace(experiment, node_settings=(*experiment.node_settings, *chosen))
+    )
 
 
 def _displayed_settings(config: Any, speed: Any) -> dict[str, Any]:

@@ -19,10 +19,13 @@ from raftstorm.harness.simulation.interface import (
     NodeSettings,
 )
 from raftstorm.harness.simulation.machine import DiskSpeed, Oscillator
-from raftstorm.harness.simulation.themes import ELECTION_TIMEOUTS_S, Theme
 from raftstorm.harness.workload import Workload
 
+ELECTION_TIMEOUTS_S: Final = (0.15, 0.3, 0.5)
 KIND_SHARE: Final = 0.55
+SPARSE_SHARE: Final = 0.5
+"""The fraction of runs with triggers and few other faults, which would mask the situations that a chain sets up."""
+SPARSE_KINDS: Final = (0, 1, 1, 2)
 VARIANT_SHARE: Final = 0.6
 INTERVAL_FACTORS: Final = (0.1, 0.2, 0.4)
 CONCURRENCIES: Final = ("2n", "6n")
@@ -47,12 +50,14 @@ def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
     }
 
 
-def some_kinds(rng: Random, kinds: Mapping[str, FaultKind], theme: Theme | None = None) -> dict[str, FaultKind]:
-    """Picks a non-empty subset of the kinds and of their variants, or those that the theme names."""
-    if theme is not None:
-        return {name: VariantSubset(kinds[name], variants) for name, variants in sorted(theme.variants.items())}
+def some_kinds(rng: Random, kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
+    """Picks a non-empty subset of the kinds and of their variants."""
     names = sorted(kinds)
-    chosen = [name for name in names if rng.random() < KIND_SHARE]
+    if "trigger" in kinds and rng.random() < SPARSE_SHARE:
+        others = [name for name in names if name != "trigger"]
+        chosen = sorted(["trigger", *rng.sample(others, min(rng.choice(SPARSE_KINDS), len(others)))])
+    else:
+        chosen = [name for name in names if rng.random() < KIND_SHARE]
     if not chosen and names:
         chosen = [rng.choice(names)]
     return {name: VariantSubset(kinds[name], _some_variants(rng, kinds[name])) for name in chosen}
@@ -76,29 +81,27 @@ def read_mode(rng: Random) -> str | None:
     return rng.choice(READ_MODES)
 
 
-def interval_factor(rng: Random, theme: Theme | None = None) -> float:
+def interval_factor(rng: Random) -> float:
     """Picks the multiplier for the mean time between two faults of one kind."""
-    return rng.choice(INTERVAL_FACTORS) if theme is None else theme.interval_factor
+    return rng.choice(INTERVAL_FACTORS)
 
 
-def concurrency(rng: Random, theme: Theme | None = None) -> str:
-    return rng.choice(CONCURRENCIES) if theme is None else CONCURRENCIES[-1]
+def concurrency(rng: Random) -> str:
+    return rng.choice(CONCURRENCIES)
 
 
-def configurations(
-    rng: Random, names: Sequence[str], bug: str | None, theme: Theme | None = None, **overrides: Any
-) -> dict[str, NodeSettings]:
+def configurations(rng: Random, names: Sequence[str], bug: str | None, **overrides: Any) -> dict[str, NodeSettings]:
     """Picks the settings that all nodes share, apart from fixed `overrides`.
 
     Snapshot intervals, segments and chunks are usually small, so that events which are rare in a large log happen
     often. The log kept after a snapshot is usually short, so that returning nodes need the snapshot.
     """
-    election_timeout_s = (theme and theme.election_timeout_s) or rng.choice(ELECTION_TIMEOUTS_S)
+    election_timeout_s = rng.choice(ELECTION_TIMEOUTS_S)
     # Timeouts are relative to the node's own default, so that a commit that changes it shows up in simulations.
     election_timeout_s *= node_settings(node=names[0], peers=frozenset(names)).election_timeout_s / max(
         ELECTION_TIMEOUTS_S
     )
-    every = 4 if theme else rng.choice((4, 4, 20, 60, 10_000))
+    every = rng.choice((4, 4, 20, 60, 10_000))
     shared = node_settings(
         node=names[0],
         peers=frozenset(names),
@@ -107,7 +110,7 @@ def configurations(
         heartbeat_interval_s=election_timeout_s / rng.choice((3, 5)),
         snapshot_every_entries=every,
         trailing_entries=max(every // rng.choice((10, 4)), 1) if rng.random() < SHORT_SHARE else 2 * every,
-        snapshot_chunk_bytes=300 if theme else rng.choice((300, 4_000, 256 * 1024)),
+        snapshot_chunk_bytes=rng.choice((300, 4_000, 256 * 1024)),
         segment_bytes=rng.choice((1_500, 10_000, 8 << 20)),
         session_ttl_entries=rng.choice((600, 3_000, 100_000)),
         **overrides,
@@ -115,20 +118,11 @@ def configurations(
     return {name: replace(shared, node=name) for name in names}
 
 
-def oscillators(
-    rng: Random, names: Sequence[str], percent: float | None = None, theme: Theme | None = None
-) -> dict[str, Oscillator]:
-    """Picks clock rates at the extremes of the allowed drift, which `percent` overrides.
-
-    With a theme, one clock is slow and the rest are fast, so a new leader is elected as early as possible by the old
-    one's clock.
-    """
+def oscillators(rng: Random, names: Sequence[str], percent: float | None = None) -> dict[str, Oscillator]:
+    """Picks clock rates at the extremes of the allowed drift, which `percent` overrides."""
     if percent is not None:
         rates = clock_rates(names, percent, rng)
         return {name: Oscillator(rates[name], rng.uniform(0, 1e5)) for name in names}
-    if theme is not None:
-        slow, limit = rng.choice(names), max(DRIFTS)
-        return {name: Oscillator(1 - limit if name == slow else 1 + limit, rng.uniform(0, 1e5)) for name in names}
     drift = rng.choice(DRIFTS)
     return {name: Oscillator(1 + drift * rng.choice((-1, 1)), rng.uniform(0, 1e5)) for name in names}
 

@@ -32,12 +32,17 @@ class NodeConfig:
     """The number of compacted entries that stay in memory for slightly lagging followers."""
     trailing_bytes: int = 16 << 20
     """The maximum total size of the trailing entries."""
+    max_entries_per_message: int = 1024
+    max_bytes_per_message: int = 1 << 20
     max_inflight: int = 64
     """The maximum number of unacknowledged appends per follower."""
     max_inflight_bytes: int = 8 << 20
     """The maximum size of unacknowledged entries per follower."""
+    max_pending: int = 10_000
     max_pending_bytes: int = 64 << 20
     """The maximum size of commands that await a response. Further commands are rejected."""
+    read_timeout_s: float = 5.0
+    forward_timeout_s: float = 60.0
     snapshot_chunk_bytes: int = 256 * 1024
     session_ttl_entries: int = 100_000
     segment_bytes: int = SEGMENT_BYTES
@@ -70,6 +75,8 @@ class NodeConfig:
             snapshot_chunk_bytes=self.snapshot_chunk_bytes,
             trailing_entries=self.trailing_entries,
             trailing_bytes=self.trailing_bytes,
+            max_entries_per_message=self.max_entries_per_message,
+            max_bytes_per_message=self.max_bytes_per_message,
             max_inflight=self.max_inflight,
             max_inflight_bytes=self.max_inflight_bytes,
             clock_drift_bound=self.clock_drift_bound,
@@ -80,5 +87,8 @@ class NodeConfig:
         return ReplicaConfig(
             session_ttl_entries=self.session_ttl_entries,
             peers=self.peers,
+            max_pending=self.max_pending,
             max_pending_bytes=self.max_pending_bytes,
+            read_timeout_s=self.read_timeout_s,
+            forward_timeout_s=self.forward_timeout_s,
         )

@@ -35,7 +35,7 @@ BACKEND_CAPABILITIES: Final = {
         "shell",
     ),
     "ssh": ("network", "processes", "clocks", "packets", "membership", "replacements", "shell"),
-    "sim": ("network", "processes", "clocks", "packets", "power", "disks", "membership", "replacements"),
+    "sim": ("network", "processes", "clocks", "packets", "power", "disks", "membership", "replacements", "triggers"),
 }
 """The fields of `Capabilities` that each backend can provide."""
 TCPDUMP_BACKENDS: Final = ("docker", "ssh")

@@ -57,6 +57,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     """Whether each simulated run picks a random subset and intensity of faults. On by default with all fault kinds."""
     fork: tuple[str, ...] = ()
     """Times at which the simulator's random streams are reseeded (`harness.world.random_streams.parse_fork`)."""
+    node_settings: tuple[str, ...] = ()
+    """NAME=VALUE overrides of the simulated nodes' settings. A swarm adds its own random ones."""
     system: str = "raft"
     nodes: int = 5
     """The cluster size. The ssh backend takes the first hosts of the inventory, by default all of them."""

@@ -102,7 +102,7 @@ def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def _normalize(name: str, value: Any) -> Any:
-    if name in ("workload", "nemesis", "fork", "checker", "services") and isinstance(value, str):
+    if name in ("workload", "nemesis", "fork", "checker", "services", "node-settings") and isinstance(value, str):
         return [part.strip() for part in value.split(",") if part.strip()]
     if name == "concurrency" and isinstance(value, int) and not isinstance(value, bool):
         return str(value)
@@ -121,11 +121,15 @@ def _resolve(experiment: Experiment, inventory: Inventory | None, project: Proje
     experiment = msgspec.structs.replace(experiment, workload=workloads)
     script = read_schedule(experiment, inventory)
     limitations = find_limitations(experiment, inventory, project)
-    faults = resolve_faults(experiment.nemesis, experiment.cluster, limitations) if script is None else script.kinds
-    check_faults(faults, experiment, limitations)
     swarm = experiment.swarm
     if swarm is None:
         swarm = experiment.cluster == "sim" and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
+    faults = (
+        resolve_faults(experiment.nemesis, experiment.cluster, limitations, swarm=swarm)
+        if script is None
+        else script.kinds
+    )
+    check_faults(faults, experiment, limitations)
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, inventory)
     return replace(plan, project=project, server=None if experiment.server is None else read_program(experiment.server))
 

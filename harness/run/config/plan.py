@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from raftstorm.harness import plugins
-from raftstorm.harness.nemesis.coincidences import Trigger
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
@@ -47,8 +46,6 @@ class Plan:
     inventory: Inventory | None = None
     script: Script | None = None
     server: bytes | None = field(default=None, repr=False)
-    occasions: Sequence[Trigger] = ()
-    """Extra combinations of simultaneous faults for this run."""
     commands: Sequence[RecordedCommand] | None = None
     """The commands that stand in for the user when a simulated run is replayed."""
     same_seed: bool = False

@@ -22,6 +22,8 @@ OPT_IN_FAULTS: Final = ("replace",)
 Replacing a node requires all others to be healthy, which is rare among other faults, and a kind that never takes effect
 makes the verdict unknown. Shell faults are excluded too, since their commands are specific to one system.
 """
+SWARM_FAULTS: Final = ("trigger",)
+"""Fault kinds that "all" includes only in a swarm."""
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 
 
@@ -57,7 +59,7 @@ def resolve_workloads(requested: Sequence[str], system: str = "raft") -> tuple[s
 
 
 def resolve_faults(
-    requested: Sequence[str], cluster: str = "docker", unavailable: Collection[str] = ()
+    requested: Sequence[str], cluster: str = "docker", unavailable: Collection[str] = (), *, swarm: bool = False
 ) -> tuple[str, ...]:
     """Returns the names of fault kinds. Raises BadInput for an unknown one.
 
@@ -72,7 +74,8 @@ def resolve_faults(
         return ()
     if list(requested) in ([ALL], [USUAL]):
         supported = set(available_capabilities(cluster)) - set(unavailable)
-        every = [name for name in known if name not in OPT_IN_FAULTS and plugins.load("fault", name).needs != "shell"]
+        excluded = OPT_IN_FAULTS if swarm else (*OPT_IN_FAULTS, *SWARM_FAULTS)
+        every = [name for name in known if name not in excluded and plugins.load("fault", name).needs != "shell"]
         wanted = DEFAULT_FAULTS if list(requested) == [USUAL] and cluster != "sim" else every
         return tuple(name for name in known if name in wanted and plugins.load("fault", name).needs in supported)
     for name in requested:

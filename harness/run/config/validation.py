@@ -98,8 +98,8 @@ def _check_choices(experiment: Experiment, inventory: Inventory | None) -> None:
         raise BadInput("--steered is for one run: leave --runs out.")
     if experiment.cluster == "sim":
         _check_simulated(experiment)
-    elif experiment.swarm or experiment.fork:
-        name = "swarm" if experiment.swarm else "fork"
+    elif experiment.swarm or experiment.fork or experiment.node_settings:
+        name = "swarm" if experiment.swarm else "fork" if experiment.fork else "node-settings"
         raise BadInput(f"--{name} is for simulated runs: give --cluster sim too.")
     if experiment.tcpdump:
         _check_traffic(experiment, inventory)

@@ -148,6 +148,9 @@ class Coordinator:
         recorder.subscribe(steering.observe)
         return steering
 
+    def busy_nodes(self) -> frozenset[str]:
+        return self._nemesis.busy_nodes()
+
     def _observe(self, event: Event) -> None:
         if event.process == NEMESIS and event.f == LOAD:
             self.interpreter.observe(event)
@@ -273,7 +276,6 @@ class Coordinator:
             rarity=self._experiment.rarity,
             shape=self._experiment.schedule_shape,
             load=self._experiment.rate if self._experiment.swarm else 0.0,
-            triggers=self._plan.occasions,
         )
 
     async def _wait_caught_up(self, seconds: float, committed: int = 0) -> None:

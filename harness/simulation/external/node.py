@@ -98,6 +98,8 @@ class ExternalNode:
             entries=wal.entries,
             election_ticks=ELECTION_TICKS,
             heartbeat_ticks=max(round(self.config.heartbeat_interval_s / self._tick_s), 1),
+            max_inflight=self.config.max_inflight,
+            max_message_bytes=self.config.max_bytes_per_message,
             seed=self._rng.getrandbits(48),
         )
         if not self._outputs or self._outputs[0] != protocol.Output(self._outputs[0].state):

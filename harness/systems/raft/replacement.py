@@ -75,13 +75,14 @@ class RaftReplacements:
         details = {**after, "killed": killed.details, **settled.details, "wiped": wiped}
         return Evidence(effective=not left, details=details, reason="; ".join(left) or None)
 
-    async def replace(self, fault: str, names: Collection[str]) -> Evidence:
+    async def replace(self, fault: str, names: Collection[str], *, new_term: bool = True) -> Evidence:
+        """`new_term` may be False only if no message of the lost nodes can still arrive."""
         await self._wipe(names)
         started = await self._processes.restart(names)
         if not started.effective:
             return started
         loss = self._lost.get(fault)
-        if loss is not None and (error := await self._reach_term(loss.term + 1)):
+        if new_term and loss is not None and (error := await self._reach_term(loss.term + 1)):
             return Evidence(effective=False, details=started.details, reason=error)
         restored = await self._membership.restore(fault)
         if restored.effective:

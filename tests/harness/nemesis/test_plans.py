@@ -173,7 +173,7 @@ def test_a_deck_deals_each_variant_as_often_as_its_weight(weights: dict[str, int
     assert dealt == {name: rounds * weight for name, weight in weights.items()}
 
 
-NOT_AIMED = {"partition", "packets", "reset"}
+NOT_AIMED = {"partition", "packets", "reset", "trigger"}
 """They hit links."""
 LEFT_OUT = {
     "membership": {"all"},

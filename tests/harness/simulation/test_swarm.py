@@ -11,7 +11,6 @@ from raftstorm.harness.nemesis.fault import ClusterView
 from raftstorm.harness.run.config.loading import build_experiment, read_plan
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.simulation.themes import RETURN, THEMES, Theme, draw_theme
 
 NAMES = ["n1", "n2", "n3"]
 KINDS = load_kinds(build_experiment({"cluster": "sim"}).nemesis)
@@ -20,24 +19,23 @@ SEEDS = range(300)
 
 def test_swarm_picks_subsets() -> None:
     drawn = [swarm.some_kinds(Random(seed), KINDS) for seed in SEEDS]
-    assert {len(kinds) for kinds in drawn} == set(range(1, len(KINDS) + 1))
+    assert {len(kinds) for kinds in drawn} >= set(range(1, len(KINDS)))
     for name, kind in KINDS.items():
         having = [kinds[name] for kinds in drawn if name in kinds]
-        assert 0.4 < len(having) / len(drawn) < 0.7
+        assert 0.25 < len(having) / len(drawn) < 0.85
         assert all(some.variants for some in having)
         assert {variant for some in having for variant in some.variants} == set(kind.variants)
         assert any(len(some.variants) < len(kind.variants) for some in having)
 
 
-def test_some_runs_have_a_theme() -> None:
-    kinds = swarm.simulated(KINDS)
-    drawn = [draw_theme(Random(seed), kinds) for seed in SEEDS]
-    assert 0.4 < sum(theme is not None for theme in drawn) / len(drawn) < 0.6
-    assert all(any(theme is one for one in drawn) for theme in THEMES)
-    for theme in THEMES:
-        asked = swarm.some_kinds(Random(1), kinds, theme)
-        assert {name: tuple(kind.variants) for name, kind in asked.items()} == theme.variants
-    assert not any(draw_theme(Random(seed), {"kill": kinds["kill"]}) for seed in SEEDS)
+def test_half_of_the_runs_combine_triggers_with_few_other_faults() -> None:
+    drawn = [swarm.some_kinds(Random(seed), KINDS) for seed in SEEDS]
+    assert 0.45 < sum("trigger" in kinds and len(kinds) <= 3 for kinds in drawn) / len(drawn) < 0.6
+
+
+def test_only_swarms_include_triggers_by_default() -> None:
+    assert "trigger" in KINDS
+    assert "trigger" not in build_experiment({"cluster": "sim", "swarm": False}).nemesis
 
 
 def test_a_kind_with_some_variants_is_the_kind_otherwise() -> None:
@@ -68,15 +66,13 @@ def test_nodes_share_valid_settings() -> None:
     assert swarm.configurations(Random(1), NAMES, "forget-vote")["n2"].bug == "forget-vote"
 
 
-@pytest.mark.parametrize("theme", [None, RETURN])
-def test_drift_stays_within_the_lease_margin(theme: Theme | None) -> None:
+def test_drift_stays_within_the_lease_margin() -> None:
     for seed in SEEDS:
-        drawn = swarm.oscillators(Random(seed), NAMES, theme=theme)
+        drawn = swarm.oscillators(Random(seed), NAMES)
         rates = [oscillator.rate for oscillator in drawn.values()]
         config = swarm.configurations(Random(seed), NAMES, None)["n1"]
         # A lease of T * (1 - bound) by the slowest clock ends before the T of the fastest.
         assert (1 - config.clock_drift_bound) / min(rates) < 1 / max(rates)
-        assert theme is None or rates.count(min(rates)) == 1
 
 
 def test_explicit_drift() -> None:
@@ -86,7 +82,6 @@ def test_explicit_drift() -> None:
 
 @pytest.mark.parametrize("swarmed", [True, False])
 def test_when_swarm_is_enabled(swarmed: bool) -> None:
-    """Where all kinds were asked for, or --swarm says so."""
     assert build_experiment({"cluster": "sim", "swarm": swarmed}).swarm is swarmed
     assert build_experiment({"cluster": "sim"}).swarm
     assert not build_experiment({"cluster": "sim", "nemesis": "kill"}).swarm
@@ -98,7 +93,6 @@ def test_when_swarm_is_enabled(swarmed: bool) -> None:
     ("asked", "drawn"), [({"concurrency": "2n"}, {"2n"}), ({}, {"2n", "6n"})], ids=["asked for", "drawn"]
 )
 def test_default_concurrency_is_random(asked: dict[str, str], drawn: set[str]) -> None:
-    """Not even where the usual number was asked for."""
     options = {"cluster": "sim", "nodes": 3, "time-limit": 1.0, "rate": 10.0, "workload": "register"}
     options |= {"swarm": True, **asked}
     assert {simulate(read_plan(options, {"seed": seed})).experiment.concurrency for seed in range(12)} == drawn

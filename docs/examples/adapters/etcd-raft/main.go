@@ -53,6 +53,8 @@ type request struct {
 	HardState         pb.HardState `json:"hard_state"`
 	ElectionTicks     int          `json:"election_ticks"`
 	HeartbeatTicks    int          `json:"heartbeat_ticks"`
+	MaxInflight       int          `json:"max_inflight"`
+	MaxMessageBytes   uint64       `json:"max_message_bytes"`
 	ElectionTimeout   int          `json:"election_timeout"`
 	CompactTo         uint64       `json:"compact_to"`
 }
@@ -147,7 +149,7 @@ func start(r request) *node {
 	}
 	raw, err := raft.NewRawNode(&raft.Config{
 		ID: r.Node, ElectionTick: r.ElectionTicks, HeartbeatTick: r.HeartbeatTicks, Storage: store,
-		MaxSizePerMsg: 4096, MaxInflightMsgs: 256, PreVote: true, CheckQuorum: true,
+		MaxSizePerMsg: r.MaxMessageBytes, MaxInflightMsgs: r.MaxInflight, PreVote: true, CheckQuorum: true,
 		Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
 	})
 	check(err)

@@ -149,7 +149,8 @@ fn start(request: &Value) -> Node {
         election_tick: int(&request["election_ticks"]) as usize,
         heartbeat_tick: int(&request["heartbeat_ticks"]) as usize,
         applied: store.snapshot.get_metadata().index,
-        max_size_per_msg: 4096,
+        max_size_per_msg: int(&request["max_message_bytes"]),
+        max_inflight_msgs: int(&request["max_inflight"]) as usize,
         pre_vote: true,
         check_quorum: true,
         ..Default::default()
@@ -170,6 +171,8 @@ fn step(node: &mut Node, request: &Value) -> raft::Result<()> {
         "message" => drop(node.step(Message::parse_from_bytes(&bytes(&request["data"])).unwrap())),
         "propose" => node.propose(vec![], bytes(&request["data"]))?,
         "read" => node.read_index(int(&request["context"]).to_be_bytes().into()),
+        // It also panics if a sync completes on a leader that has applied its own removal.
+        "synced" if node.raft.state == StateRole::Leader && node.raft.prs().get(node.raft.id).is_none() => {}
         "synced" => {
             node.on_persist_ready(int(&request["sync"]));
             let (log, snapshot) = (&node.raft.raft_log, node.store().snapshot.get_metadata().index);

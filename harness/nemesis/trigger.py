@@ -1,0 +1,210 @@
+"""Triggers: short chains of faults that each begin at a protocol event.
+
+A fault at a random time rarely falls into the millisecond between a vote and its sync, and two almost never do. A chain
+waits for such a moment, acts, and waits for the next. Events, actions and targets are combined at random; no chain is
+designed for a particular bug.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from random import Random
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.validation_messages import describe_validation_error
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.details import STEPS, check_names
+from raftstorm.harness.nemesis.fault import ClusterView, Variant, require
+from raftstorm.harness.node.capabilities import Capabilities, Evidence, TriggerChain
+from raftstorm.harness.node.trigger_steps import (
+    ACTIONS,
+    CHAIN_EVENTS,
+    EVENTS,
+    MESSAGE_ACTIONS,
+    MESSAGE_EVENTS,
+    MESSAGE_KINDS,
+    NODE_EVENTS,
+    NODE_FILTERS,
+    TARGETS,
+    Step,
+)
+
+WEIGHTS: Final = {
+    "drop": 3, "hold": 3, "duplicate": 1, "replay": 4, "kill": 2, "power": 2, "pause": 3, "slow-disk": 1, "isolate": 4,
+    "transfer": 2, "remove": 1, "demote": 1, "reconfigure": 2, "replace": 1,
+}  # fmt: skip
+CHAIN_S: Final = 4.0
+"""The time that a random chain gets: enough for two elections."""
+RANDOM_TIMEOUT_S: Final = 1.0
+"""How long a random chain waits for its first event before another one is chosen."""
+EXACT_TIMEOUT_S: Final = 10.0
+DURATIONS_S: Final = ((0.002, 0.03), (0.05, 0.4), (0.6, 2.2), (0.6, 2.2))
+"""About one round trip, a few heartbeats, and more than an election."""
+DELAYS_S: Final = ((0.0, 0.0), (0.0, 0.0), (0.0, 0.005), (0.01, 0.3))
+AGES_S: Final = ((0.05, 0.5), (0.5, 2.0), (2.0, 8.0))
+
+Table = dict[str, Any]
+"""A step as it appears in schedules and histories."""
+
+
+@dataclass
+class Chain:
+    steps: tuple[Step, ...]
+    timeout_s: float
+    running: TriggerChain | None = None
+
+    @property
+    def targets(self) -> tuple[str, ...]:
+        """The nodes that have been hit so far."""
+        return () if self.running is None else self.running.targets
+
+    @property
+    def held(self) -> tuple[str, ...]:
+        return () if self.running is None else self.running.held
+
+    def describe(self) -> Mapping[str, Any]:
+        return {STEPS: _to_tables(self.steps)}
+
+    async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
+        self.running = require(capabilities.triggers).arm(fault, self.steps)
+        return await self.running.wait_first_step(self.timeout_s)
+
+    async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
+        return Evidence(effective=True) if self.running is None else await self.running.stop()
+
+
+@dataclass(frozen=True)
+class TriggerFault:
+    name: str = "trigger"
+    needs: str = "triggers"
+    exclusive: bool = False
+
+    @cached_property
+    def variants(self) -> Mapping[str, Variant]:
+        """A variant names the action of the first step."""
+        return {action: Variant(weight, min_duration_s=CHAIN_S) for action, weight in WEIGHTS.items()}
+
+    def plan(self, variant: str, view: ClusterView, rng: Random) -> Chain:
+        later = rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=rng.randint(1, 2))
+        steps = (
+            _random_step(rng, action, view.nodes, first=not number) for number, action in enumerate([variant, *later])
+        )
+        return Chain(tuple(steps), RANDOM_TIMEOUT_S)
+
+    def exact(self, details: Mapping[str, Any], view: ClusterView) -> Chain:
+        """`steps`: a list of tables with the fields of `Step`."""
+        check_names(details, [STEPS], "a trigger")
+        try:
+            steps = msgspec.convert(details.get(STEPS, ()), tuple[Step, ...])
+        except msgspec.ValidationError as error:
+            raise BadInput(f"'steps' is invalid: {describe_validation_error(error)}") from error
+        if not steps:
+            raise BadInput("'steps' takes at least one step")
+        for step in steps:
+            _check_step(step, view.nodes)
+        if _depends_on_previous(steps[0]):
+            raise BadInput("the first step has no previous step to refer to")
+        return Chain(steps, EXACT_TIMEOUT_S)
+
+    def details_of(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        return {STEPS: list(value[STEPS])}
+
+
+def simpler_steps(tables: Sequence[Table]) -> Iterator[list[Table]]:
+    """Yields the valid chains that lack one step, and then those that lack one optional field."""
+    for position in reversed(range(len(tables))):
+        rest = [*tables[:position], *tables[position + 1 :]]
+        if rest and not _depends_on_previous(msgspec.convert(rest[0], Step)):
+            yield rest
+    for position, table in enumerate(tables):
+        for name in ("skip", "after", "node"):
+            if name in table:
+                simpler = {key: value for key, value in table.items() if key != name}
+                yield [*tables[:position], simpler, *tables[position + 1 :]]
+
+
+def restrict_steps(tables: Sequence[Table], names: Mapping[str, str]) -> list[Table]:
+    """Renames nodes. The chain ends before the first step that needs a node which `names` omits."""
+    known = {word: word for word in (*NODE_FILTERS, *TARGETS)} | dict(names)
+    steps = []
+    for step in msgspec.convert(tables, list[Step]):
+        voters, learners = (
+            tuple(names[name] for name in group if name in names) for group in (step.voters, step.learners)
+        )
+        if step.node not in known or step.target not in known or (step.voters and not voters):
+            break
+        nodes = {"node": known[step.node], "target": known[step.target], "voters": voters, "learners": learners}
+        steps.append(msgspec.structs.replace(step, **nodes))
+    return _to_tables(steps)
+
+
+def _to_tables(steps: Sequence[Step]) -> list[Table]:
+    return msgspec.json.decode(msgspec.json.encode(steps), type=list[Table])
+
+
+def _depends_on_previous(step: Step) -> bool:
+    return step.on in CHAIN_EVENTS or "same" in (step.node, step.target)
+
+
+def _check_step(step: Step, nodes: Sequence[str]) -> None:
+    fields = [
+        ("on", step.on, EVENTS),
+        ("do", step.do, ACTIONS),
+        ("node", step.node, (*NODE_FILTERS, *nodes)),
+        ("target", step.target, (*TARGETS, *nodes)),
+        *([] if step.only is None else [("only", step.only, MESSAGE_KINDS)]),
+        *(("voters", name, nodes) for name in step.voters),
+        *(("learners", name, nodes) for name in step.learners),
+    ]
+    for name, value, allowed in fields:
+        check_names({value: None}, allowed, f"{name!r} of a step")
+    if step.target == "peer" and step.on not in MESSAGE_EVENTS:
+        raise BadInput(f"the event {step.on!r} has no peer")
+    if (step.do == "reconfigure") != bool(step.voters) or (step.learners and not step.voters):
+        raise BadInput("'reconfigure' needs 'voters', and no other action takes 'voters' or 'learners'")
+    if step.do not in MESSAGE_ACTIONS and (step.only or step.direction != "in"):
+        raise BadInput(f"'only' and 'direction' apply to {', '.join(MESSAGE_ACTIONS)}")
+    if step.on in CHAIN_EVENTS and (step.node != "any" or step.skip):
+        raise BadInput(f"the event {step.on!r} takes no 'node' or 'skip'")
+
+
+def _random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool) -> Step:
+    event = rng.choice(rng.choice((MESSAGE_EVENTS, NODE_EVENTS, *(() if first else (CHAIN_EVENTS, CHAIN_EVENTS)))))
+    targets = ["node"] * 3 + ["leader"] * 2 + ["others"] + ["peer"] * 2 * (event in MESSAGE_EVENTS)
+    fields: dict[str, Any] = {}
+    if event not in CHAIN_EVENTS:
+        targets += ["same"] * 2 * (not first)
+        fields |= {"node": rng.choice(("any", "any", "any", "leader" if first else "same"))}
+        fields |= {"skip": rng.choice((0, 0, 0, 1, 2))}
+    if action in MESSAGE_ACTIONS:
+        kind = event.partition(" ")[2] or rng.choice(MESSAGE_KINDS)
+        fields |= {"only": rng.choice((None, None, kind)), "direction": rng.choice(("in", "out"))}
+        targets.append("all")
+    if action == "replay":
+        fields["age_s"] = _random_seconds(rng, AGES_S)
+    if action == "reconfigure":
+        shuffled, voters = rng.sample(nodes, len(nodes)), rng.randint(1, len(nodes))
+        learners = shuffled[voters : voters + rng.randint(0, 2)]
+        fields |= {"voters": tuple(sorted(shuffled[:voters])), "learners": tuple(sorted(learners))}
+        targets = ["node"]
+    if action == "transfer":
+        targets = list(nodes)
+    return Step(
+        on=event,
+        delay_s=_random_seconds(rng, DELAYS_S),
+        do=action,
+        target=rng.choice(targets),
+        duration_s=_random_seconds(rng, DURATIONS_S),
+        **fields,
+    )
+
+
+def _random_seconds(rng: Random, ranges: Sequence[tuple[float, float]]) -> float:
+    return round(rng.uniform(*rng.choice(ranges)), 4)
+
+
+FAULT: Final = TriggerFault()

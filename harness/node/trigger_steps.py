@@ -1,0 +1,58 @@
+"""The steps of a `trigger` fault: each waits for a protocol event, then applies an action for some time.
+
+docs/guides/schedules.md describes the fields. The nemesis generates and validates steps, and the simulator runs them.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+MESSAGE_KINDS: Final = (
+    "pre_vote", "pre_vote_response", "vote", "vote_response", "append", "append_response", "heartbeat",
+    "heartbeat_response", "snapshot", "snapshot_response", "read_index", "read_index_response", "timeout_now", "other",
+)  # fmt: skip
+MESSAGE_EVENTS: Final = tuple(f"{verb} {kind}" for kind in MESSAGE_KINDS for verb in ("send", "receive"))
+NODE_EVENTS: Final = (
+    "elected", "campaign", "step-down", "new-term", "commit", "configuration", "overwrite", "compact", "install",
+    "sync", "synced", "save-snapshot", "start", "crash", "pause", "resume",
+)  # fmt: skip
+APPLIED: Final = "applied"
+HEALED: Final = "healed"
+CHAIN_EVENTS: Final = (APPLIED, HEALED)
+"""The start and the end of the previous step's action, on its first target."""
+EVENTS: Final = (*MESSAGE_EVENTS, *NODE_EVENTS, *CHAIN_EVENTS)
+
+MESSAGE_ACTIONS: Final = ("drop", "hold", "duplicate", "replay")
+EXCLUSIVE_ACTIONS: Final = ("kill", "power", "pause", "slow-disk", "replace")
+"""These need a running node that no other fault holds."""
+MEMBERSHIP_ACTIONS: Final = ("remove", "demote", "reconfigure")
+ACTIONS: Final = (*MESSAGE_ACTIONS, *EXCLUSIVE_ACTIONS, *MEMBERSHIP_ACTIONS, "isolate", "transfer")
+
+NODE_FILTERS: Final = ("any", "leader", "follower", "same")
+TARGETS: Final = ("node", "peer", "leader", "same", "others", "all")
+MAX_AGE_S: Final = 10.0
+
+Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
+
+
+class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    on: str
+    node: str = "any"
+    """Where the event must occur: one of `NODE_FILTERS`, or a node's name. "same" is the previous step's target."""
+    skip: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """The number of matching events to let pass."""
+    delay_s: Seconds = msgspec.field(default=0.0, name="after")
+    do: str
+    target: str = "node"
+    """One of `TARGETS`, relative to the event, or a node's name."""
+    duration_s: Seconds = msgspec.field(name="for")
+    only: str | None = None
+    """Limits a message action to one kind of message."""
+    direction: Literal["in", "out"] = "in"
+    """Whether a message action affects what the target receives or what it sends."""
+    age_s: Annotated[float, msgspec.Meta(gt=0, le=MAX_AGE_S)] = msgspec.field(default=1.0, name="age")
+    """How old the messages are that `replay` delivers again."""
+    voters: tuple[str, ...] = ()
+    learners: tuple[str, ...] = ()

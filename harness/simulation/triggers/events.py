@@ -1,0 +1,77 @@
+"""Detects protocol events on simulated nodes, and wakes the triggers that wait for them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from raftstorm.harness.simulation.interface import FOLLOWER, LEADER, Configuration, MessageCodec, RaftState
+
+
+class Occurrence(NamedTuple):
+    node: str
+    peer: str | None = None
+    """The other end of a message."""
+
+
+class StateSample(NamedTuple):
+    """A node's state before an input."""
+
+    role: str
+    term: int
+    commit: int
+    first_index: int
+    last_index: int
+    last_term: int | None
+    configuration: Configuration
+
+
+Listener = Callable[[Occurrence], None]
+
+
+class ProtocolEvents:
+    """Machines skip all reporting while `listeners` is empty, so that runs without triggers pay nothing."""
+
+    def __init__(self, codec: MessageCodec) -> None:
+        self.listeners: dict[str, list[Listener]] = {}
+        self._summarize = codec.summarize
+
+    def subscribe(self, event: str, listener: Listener) -> None:
+        self.listeners.setdefault(event, []).append(listener)
+
+    def unsubscribe(self, event: str, listener: Listener) -> None:
+        """Idempotent."""
+        if remaining := [other for other in self.listeners.pop(event, ()) if other is not listener]:
+            self.listeners[event] = remaining
+
+    def emit(self, event: str, node: str, peer: str | None = None) -> None:
+        for listener in self.listeners.get(event, ()):
+            listener(Occurrence(node, peer))
+
+    def emit_message(self, verb: str, node: str, peer: str, message: Any) -> None:
+        self.emit(f"{verb} {self._summarize(message).kind}", node, peer)
+
+    def sample(self, raft: RaftState) -> StateSample:
+        last = raft.last_index
+        return StateSample(
+            raft.role, raft.term, raft.commit, raft.first_index, last, raft.term_at(last), raft.configuration
+        )
+
+    def emit_changes(self, before: StateSample, raft: RaftState, installed: bool) -> None:
+        """Emits the events that one input caused. `installed` is True if it completed a snapshot transfer."""
+        role, new_term = raft.role, raft.term > before.term
+        last_term = raft.term_at(before.last_index)
+        changes = {
+            "elected": role == LEADER and before.role != LEADER,
+            "campaign": role not in (LEADER, FOLLOWER) and (role != before.role or new_term),
+            "step-down": role != LEADER and before.role == LEADER,
+            "new-term": new_term,
+            "commit": raft.commit > before.commit,
+            "configuration": raft.configuration != before.configuration,
+            "overwrite": raft.last_index < before.last_index or last_term not in (None, before.last_term),
+            "compact": raft.first_index > before.first_index and not installed,
+            "install": installed,
+        }
+        for event, occurred in changes.items():
+            if occurred:
+                self.emit(event, raft.id)

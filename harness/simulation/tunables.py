@@ -1,0 +1,73 @@
+"""Varies the node's settings, including limits so small that their edge cases occur all the time.
+
+Every simulated run picks its timeouts and sizes from the seed (`swarm.configurations`). A swarm run also sets a random
+subset of `EXTREMES`, as FoundationDB does with its knobs, and records that choice in the `node-settings` option.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import fields, replace
+from random import Random
+from typing import Final
+
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.simulation.interface import NodeSettings
+
+EXTREMES: Final[Mapping[str, tuple[float, ...]]] = {
+    "clock_drift_bound": (0.3, 0.9),  # less than the default would not cover the simulated drift
+    "snapshot_every_entries": (1, 2),
+    "snapshot_every_bytes": (100, 2_000),
+    "trailing_entries": (0, 1),
+    "trailing_bytes": (0, 200),
+    "max_entries_per_message": (1, 3),
+    "max_bytes_per_message": (1, 200),
+    "max_inflight": (1, 2, 4),
+    "max_inflight_bytes": (1, 300),
+    "max_pending": (1, 4),
+    "max_pending_bytes": (200, 1_000),
+    "snapshot_chunk_bytes": (100,),
+    "session_ttl_entries": (5, 50),
+    "segment_bytes": (1, 200),
+    "read_timeout_s": (0.01, 0.3),
+    "forward_timeout_s": (0.01, 0.3),
+}
+EXCLUDED: Final[Mapping[str, str]] = {
+    "node": "identifies the node",
+    "peers": "follows from --nodes",
+    "voters": "is varied by membership faults",
+    "configuration": "is derived from `voters`",
+    "bug": "is chosen with --bug",
+}
+"""The settings that are not varied, with the reason."""
+SHARES: Final = (0.0, 0.15, 0.4)
+"""The probability of each extreme, chosen per run. Many at once slow the cluster down and hide each other."""
+
+
+def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
+    """Returns NAME=VALUE settings, limited to those that this version of the node has."""
+    share = rng.choice(SHARES)
+    chosen = {name: rng.choice(values) for name, values in EXTREMES.items() if rng.random() < share}
+    return tuple(f"{name}={value}" for name, value in chosen.items() if hasattr(config, name))
+
+
+def apply_settings(config: NodeSettings, settings: Sequence[str]) -> NodeSettings:
+    """Overrides a configuration with NAME=VALUE settings, later ones winning. Raises BadInput."""
+    known = [field.name for field in fields(config) if field.name not in EXCLUDED]
+    changes = {}
+    for setting in settings:
+        name, _, text = setting.partition("=")
+        if name not in known:
+            raise plugins.unknown("node setting", name, known)
+        is_whole = isinstance(getattr(config, name), int)
+        try:
+            changes[name] = int(text) if is_whole else float(text)
+        except ValueError:
+            changes[name] = -1
+        if not 0 <= changes[name] < float("inf"):
+            raise BadInput(f"The node setting {name} takes a {'whole ' * is_whole}number from 0, not {text!r}.")
+    try:
+        return replace(config, **changes)
+    except ValueError as error:
+        raise BadInput(f"--node-settings is invalid: {error}.") from error
