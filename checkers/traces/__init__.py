@@ -1,15 +1,15 @@
 """Checks Raft's safety properties on node traces, which can reveal violations that no client observed.
 
-Everything here follows from what every node writes about itself (docs/reference/trace-format.md):
+The checks use only the records that each node writes about itself (docs/reference/trace-format.md):
 
-    elections.py   at most one leader in a term; a term never goes back, and has one vote of each node
-    leaders.py     a leader's log does not get shorter, and is as long as what earlier terms have committed
-    durability.py        what was on a node's disk stays there, unless a fault has changed it (disks.py)
-    terms.py       terms never go back along a log, so what was removed from one stays away
-    states.py      nodes that have applied the same index have applied the same entries, and their snapshots are equal
-    members.py     nodes with the same log use the same configuration
+    elections.py        a term has at most one leader, terms never decrease, and a node votes once per term
+    leaders.py          a leader's log never shrinks, and covers what earlier terms committed
+    durability.py       durable entries are kept, unless a fault damaged the disk (damaged_disks.py)
+    revived_entries.py  terms never decrease along a log, so truncated entries do not reappear
+    states.py           nodes at the same applied index have applied the same entries, and have equal snapshots
+    membership.py       nodes with the same log use the same configuration
 
-A false alarm would be worse than a miss: each rule says why nothing but a bug can break it.
+A false alarm would be worse than a miss, so each rule explains why only a bug can violate it.
 """
 
 from __future__ import annotations
@@ -19,12 +19,18 @@ from dataclasses import dataclass
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.traces.damaged_disks import with_sound_disks
 from raftstorm.checkers.traces.durability import lost_entries
-from raftstorm.checkers.traces.elections import broken_promises, two_leaders
+from raftstorm.checkers.traces.elections import term_and_vote_violations, two_leaders
 from raftstorm.checkers.traces.leaders import incomplete_leaders, shortened_logs
 from raftstorm.checkers.traces.membership import different_members
 from raftstorm.checkers.traces.records import Traces
 from raftstorm.checkers.traces.revived_entries import revived_entries
-from raftstorm.checkers.traces.states import checkpoints, compared, different_snapshots, different_states, snapshots
+from raftstorm.checkers.traces.states import (
+    checkpoints,
+    count_compared,
+    different_snapshots,
+    different_states,
+    snapshots,
+)
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MOST_ANOMALIES = 10
@@ -36,7 +42,7 @@ class ElectionSafety:
     name: str = "election-safety"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        anomalies = [*two_leaders(recording.traces), *broken_promises(recording.traces)]
+        anomalies = [*two_leaders(recording.traces), *term_and_vote_violations(recording.traces)]
         return _result(self.name, recording.traces, anomalies)
 
 
@@ -50,8 +56,8 @@ class StateMachineSafety:
         traces = recording.traces
         anomalies = [*different_states(traces), *different_snapshots(traces), *different_members(traces)]
         result = _result(self.name, traces, anomalies)
-        indexes = compared(checkpoints(traces))
-        result.details |= {"indexes_compared": indexes, "snapshots_compared": compared(snapshots(traces))}
+        indexes = count_compared(checkpoints(traces))
+        result.details |= {"indexes_compared": indexes, "snapshots_compared": count_compared(snapshots(traces))}
         if not indexes and len(traces) > 1 and result.verdict is Verdict.VALID:
             result.verdict, result.reason = Verdict.UNKNOWN, "no two nodes recorded a hash for the same index"
         return result

@@ -20,7 +20,7 @@ _UNPROVEN: Final = frozenset({START, "stop"})
 """Events whose durable index is unreliable: data recovered after a kill may exist only in the page cache."""
 
 
-class Held(NamedTuple):
+class DurablePrefix(NamedTuple):
     """The log prefix that a node must retain, according to its trace so far."""
 
     committed: int = 0
@@ -29,7 +29,7 @@ class Held(NamedTuple):
     """The highest durable index known to match the log of the leader of `term`."""
     term: int = 0
 
-    def then(self, line: Mapping[str, Any]) -> Held:
+    def then(self, line: Mapping[str, Any]) -> DurablePrefix:
         """Updates the prefix with the next trace record."""
         durable, term = line.get("durable_index"), line["term"]
         if durable is None or line.get("event") in _UNPROVEN:
@@ -37,7 +37,7 @@ class Held(NamedTuple):
         led = self.led if term == self.term else 0
         if line.get("last_term") == term:
             led = max(led, durable)
-        return Held(max(self.committed, min(durable, line.get("commit", 0))), led, term)
+        return DurablePrefix(max(self.committed, min(durable, line.get("commit", 0))), led, term)
 
     def least(self, term: int) -> int:
         """Returns the minimum last index for a record of this term."""
@@ -46,13 +46,13 @@ class Held(NamedTuple):
 
 def lost_entries(traces: Traces) -> Iterator[Anomaly]:
     for node, trace in traces.items():
-        for held, line in held_by(node, trace):
+        for held, line in durable_prefixes(node, trace):
             least = held.least(line["term"])
             if line.get("last_index", least) < least:
                 yield _lost(node, held, least, line)
 
 
-def _lost(node: str, held: Held, least: int, line: Mapping[str, Any]) -> Anomaly:
+def _lost(node: str, held: DurablePrefix, least: int, line: Mapping[str, Any]) -> Anomaly:
     last = line["last_index"]
     what = "which was committed" if last < held.committed else f"which was the log of term {held.term}'s leader"
     then = "and started again" if line.get("event") == START else "and went on"
@@ -64,16 +64,18 @@ def _lost(node: str, held: Held, least: int, line: Mapping[str, Any]) -> Anomaly
     )
 
 
-def held_by(node: str, trace: Sequence[Mapping[str, Any]]) -> Iterator[tuple[Held, Mapping[str, Any]]]:
+def durable_prefixes(
+    node: str, trace: Sequence[Mapping[str, Any]]
+) -> Iterator[tuple[DurablePrefix, Mapping[str, Any]]]:
     """Yields each record with the prefix that it must retain. Resets after a loss, so each is reported once."""
-    held, pid = Held(), None
+    held, pid = DurablePrefix(), None
     for line in trace:
         if _may_be_replaced(node, line, pid):
-            held = Held()
+            held = DurablePrefix()
         yield held, line
         least = held.least(line["term"])
         if line.get("last_index", least) < least:
-            held = Held()
+            held = DurablePrefix()
         held, pid = held.then(line), line.get("pid")
 
 

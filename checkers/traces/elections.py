@@ -25,7 +25,7 @@ def two_leaders(traces: Traces) -> Iterator[Anomaly]:
             )
 
 
-def broken_promises(traces: Traces) -> Iterator[Anomaly]:
+def term_and_vote_violations(traces: Traces) -> Iterator[Anomaly]:
     for node, trace in traces.items():
         term, pid = 0, None
         votes: dict[int, str] = {}

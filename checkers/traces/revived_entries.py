@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from itertools import accumulate
 from typing import Any, NamedTuple
 
-from raftstorm.checkers.traces.durability import held_by
+from raftstorm.checkers.traces.durability import durable_prefixes
 from raftstorm.checkers.traces.records import Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
@@ -20,7 +20,7 @@ def revived_entries(traces: Traces) -> Iterator[Anomaly]:
     committed = _Committed(traces)
     for node, trace in traces.items():
         was_right = True
-        for held, line in held_by(node, trace):
+        for held, line in durable_prefixes(node, trace):
             if line.get("last_index", 0) < held.committed:
                 continue  # it has lost some of what is committed
             later = committed.later_than(line, max(held.committed, line.get("commit", 0)))

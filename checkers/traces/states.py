@@ -9,7 +9,7 @@ from raftstorm.checkers.traces.records import Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
 
-class Told(NamedTuple):
+class Digest(NamedTuple):
     """A node's digest after it applied the given entry."""
 
     node: str
@@ -37,7 +37,7 @@ def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
         )
 
 
-def compared(digests: Iterable[Told]) -> int:
+def count_compared(digests: Iterable[Digest]) -> int:
     """Counts the indexes for which several nodes recorded a digest."""
     seen: dict[int, set[str]] = {}
     for node, index, _ in digests:
@@ -45,24 +45,24 @@ def compared(digests: Iterable[Told]) -> int:
     return sum(len(nodes) > 1 for nodes in seen.values())
 
 
-def checkpoints(traces: Traces) -> Iterator[Told]:
+def checkpoints(traces: Traces) -> Iterator[Digest]:
     for node, record in records(traces):
         for index, digest in record.get("checkpoints", ()):
-            yield Told(node, index, digest)
+            yield Digest(node, index, digest)
         if record.get("hash") is not None and record["applied"]:
-            yield Told(node, record["applied"], record["hash"])
+            yield Digest(node, record["applied"], record["hash"])
 
 
-def snapshots(traces: Traces) -> Iterator[Told]:
+def snapshots(traces: Traces) -> Iterator[Digest]:
     for node, record in records(traces):
         snapshot = record.get("snapshot")
         if snapshot and snapshot["index"]:
-            yield Told(node, snapshot["index"], snapshot["digest"])
+            yield Digest(node, snapshot["index"], snapshot["digest"])
 
 
-def _differences(digests: Iterable[Told]) -> Iterator[tuple[Told, Told, str]]:
+def _differences(digests: Iterable[Digest]) -> Iterator[tuple[Digest, Digest, str]]:
     """Yields each node's first mismatch: the earlier digest, its own, and a description of the two nodes."""
-    first: dict[int, Told] = {}
+    first: dict[int, Digest] = {}
     reported: set[str] = set()
     for other in digests:
         one = first.setdefault(other.entry, other)

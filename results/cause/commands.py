@@ -120,7 +120,7 @@ def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None
         return None
     if any(other.outcome is EventType.INFO and writes(other, expected) for other in on_key):
         return None
-    one, other = evidence.vouched(before), evidence.vouched(operation)
+    one, other = evidence.serving_leadership(before), evidence.serving_leadership(operation)
     if one is None or other is None or (one.node, one.term) != (other.node, other.term):
         return None
     return cause(

@@ -33,7 +33,7 @@ class Elections:
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        self._timelines = {name: timeline for name, timeline in evidence.lives.items() if timeline.is_traced}
+        self._timelines = {name: timeline for name, timeline in evidence.timelines.items() if timeline.is_traced}
         found = [*self._outdated_winners(), *self._double_votes(), *self._minority_winners()] if self._timelines else []
         self.found = sorted(found, key=lambda election: election.time)
 
@@ -44,7 +44,7 @@ class Elections:
 
     def _outdated_winners(self) -> Iterator[WrongElection]:
         """Yields elections in which a voter's log was more up to date than the winner's."""
-        for leadership in self._evidence.reigns:
+        for leadership in self._evidence.leaderships:
             candidate = _candidate_state(self._timelines[leadership.node], leadership)
             votes = (
                 _vote(timeline, leadership) for name, timeline in self._timelines.items() if name != leadership.node
@@ -57,7 +57,7 @@ class Elections:
 
     def _double_votes(self) -> Iterator[WrongElection]:
         """Yields terms with two leaders and a node that voted for both."""
-        for one, other in combinations(self._evidence.reigns, 2):
+        for one, other in combinations(self._evidence.leaderships, 2):
             if one.term != other.term or one.node == other.node:
                 continue
             for timeline in self._timelines.values():
@@ -68,7 +68,7 @@ class Elections:
 
     def _minority_winners(self) -> Iterator[WrongElection]:
         """Yields leaders for which a majority cannot have voted."""
-        for leadership in self._evidence.reigns:
+        for leadership in self._evidence.leaderships:
             voters = leadership.elected.voters
             if voters is None or leadership.node not in voters or not voters <= self._timelines.keys():
                 continue
@@ -84,13 +84,13 @@ class Elections:
 def _vote(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
     """The first line that shows the node's vote for this leader."""
     return next(
-        (state for state in timeline.moments if (state.term, state.vote) == (leadership.term, leadership.node)), None
+        (state for state in timeline.states if (state.term, state.vote) == (leadership.term, leadership.node)), None
     )
 
 
 def _candidate_state(timeline: NodeTimeline, leadership: Leadership) -> TraceState | None:
     """Returns the leader's state as a candidate, before it appended its first entry."""
-    candidacies = (state for state in timeline.moments if (state.term, state.role) == (leadership.term, "candidate"))
+    candidacies = (state for state in timeline.states if (state.term, state.role) == (leadership.term, "candidate"))
     return next(candidacies, None)
 
 

@@ -10,7 +10,13 @@ from typing import Any, Final
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.results.cause.node_timelines import Leadership, NodeTimeline, TraceState, heard, lives
+from raftstorm.results.cause.node_timelines import (
+    Leadership,
+    NodeTimeline,
+    TraceState,
+    timelines_from_statuses,
+    timelines_from_traces,
+)
 from raftstorm.results.report.faults import Fault, pair
 from raftstorm.results.report.untrusted_values import mapping, mappings, whole
 
@@ -47,9 +53,11 @@ class Evidence:
         return cls(history.operations, history.nemesis, end_ns, traces or {}, run or {}, statuses, logs or {})
 
     @cached_property
-    def lives(self) -> Mapping[str, NodeTimeline]:
+    def timelines(self) -> Mapping[str, NodeTimeline]:
         """The timeline of each node whose records can be aligned with the history."""
-        return lives(self.traces, whole(self.run.get("mono_base_ns")), self.end_ns) or heard(self.statuses)
+        return timelines_from_traces(
+            self.traces, whole(self.run.get("mono_base_ns")), self.end_ns
+        ) or timelines_from_statuses(self.statuses)
 
     @cached_property
     def faults(self) -> Sequence[Fault]:
@@ -61,9 +69,9 @@ class Evidence:
         return [name for name in named if isinstance(name, str)] or sorted(self.traces)
 
     @cached_property
-    def reigns(self) -> Sequence[Leadership]:
+    def leaderships(self) -> Sequence[Leadership]:
         """All leaderships, sorted by term."""
-        found = [leadership for timeline in self.lives.values() for leadership in timeline.reigns]
+        found = [leadership for timeline in self.timelines.values() for leadership in timeline.leaderships]
         return sorted(found, key=lambda leadership: (leadership.term, leadership.begin))
 
     @cached_property
@@ -116,7 +124,7 @@ class Evidence:
 
     def committed_by(self, time: int) -> TraceState | None:
         """The highest index that any node knew to be committed by then, with its node."""
-        known = (timeline.committed_by(time) for timeline in self.lives.values())
+        known = (timeline.committed_by(time) for timeline in self.timelines.values())
         return max((state for state in known if state is not None), key=lambda state: state.commit, default=None)
 
     @cached_property
@@ -136,8 +144,8 @@ class Evidence:
     def _hashes(self) -> Mapping[int, set[str]]:
         """The running hashes that nodes reported, by applied index."""
         found: dict[int, set[str]] = {}
-        for timeline in self.lives.values():
-            for state in timeline.moments:
+        for timeline in self.timelines.values():
+            for state in timeline.states:
                 if state.hash is not None:
                     found.setdefault(state.applied, set()).add(state.hash)
         return found
@@ -145,19 +153,23 @@ class Evidence:
     def agreed_on(self, index: int) -> bool:
         """Whether all nodes have applied the same entries, this one among them."""
         one_log = all(len(hashes) == 1 for hashes in self._hashes.values())
-        return one_log and bool(self.lives) and all(timeline.applied >= index for timeline in self.lives.values())
+        return (
+            one_log and bool(self.timelines) and all(timeline.applied >= index for timeline in self.timelines.values())
+        )
 
-    def vouched(self, operation: Operation) -> Leadership | None:
+    def serving_leadership(self, operation: Operation) -> Leadership | None:
         """Returns the leadership under which the operation was served, or None if that is ambiguous."""
         node = node_of(operation)
-        if node is None or node not in self.lives:
+        if node is None or node not in self.timelines:
             return None
         begin, end = span_of(operation)
-        known = {(each.leader, each.term) for each in self.lives[node].within(begin, end) if each.leader is not None}
+        known = {
+            (each.leader, each.term) for each in self.timelines[node].within(begin, end) if each.leader is not None
+        }
         if len(known) != 1:
             return None
         leader, term = known.pop()
-        led = (leadership for leadership in self.reigns if (leadership.node, leadership.term) == (leader, term))
+        led = (leadership for leadership in self.leaderships if (leadership.node, leadership.term) == (leader, term))
         return next((leadership for leadership in led if leadership.begin <= end and leadership.end >= begin), None)
 
 

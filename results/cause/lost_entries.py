@@ -40,7 +40,7 @@ class Losses:
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        found = [loss for timeline in evidence.lives.values() for loss in _losses_of(timeline, evidence.faults)]
+        found = [loss for timeline in evidence.timelines.values() for loss in _losses_of(timeline, evidence.faults)]
         self.found = sorted(found, key=lambda loss: loss.back.time)
 
     def explain(self, operations: Sequence[Operation]) -> Cause | None:
@@ -59,7 +59,7 @@ class Losses:
         index = index_of(operation)
         if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
             return False
-        leadership = self._evidence.vouched(operation)
+        leadership = self._evidence.serving_leadership(operation)
         own = leadership is not None and leadership.node == loss.last.node and span_of(operation)[1] <= loss.back.time
         return own and loss.back.last_index < index <= loss.kept
 
@@ -86,7 +86,7 @@ class Losses:
 
 
 def _losses_of(timeline: NodeTimeline, faults: Sequence[Fault]) -> Iterator[Loss]:
-    for last, back in pairwise(timeline.moments):
+    for last, back in pairwise(timeline.states):
         loss = Loss(last, back)
         if last.pid != back.pid and back.event == "start" and back.last_index < loss.kept:
             touched = (fault for fault in faults if fault.kind in _ON_PURPOSE and fault.from_ns <= back.time)

@@ -62,26 +62,26 @@ class NodeTimeline:
     """The recorded states of one node across restarts, in time order and never empty."""
 
     node: str
-    moments: Sequence[TraceState]
+    states: Sequence[TraceState]
 
     @cached_property
     def _times(self) -> list[int]:
-        return [state.time for state in self.moments]
+        return [state.time for state in self.states]
 
     def at(self, time: int) -> TraceState | None:
         """Returns the last state recorded at or before a time."""
         position = bisect_right(self._times, time)
-        return self.moments[position - 1] if position else None
+        return self.states[position - 1] if position else None
 
     def after(self, time: int) -> TraceState | None:
         """Returns the next state after a time, unless the node restarted in between."""
         position = bisect_right(self._times, time)
-        same = 0 < position < len(self.moments) and self.moments[position].pid == self.moments[position - 1].pid
-        return self.moments[position] if same else None
+        same = 0 < position < len(self.states) and self.states[position].pid == self.states[position - 1].pid
+        return self.states[position] if same else None
 
     @cached_property
     def _most_committed(self) -> Sequence[TraceState]:
-        return [*accumulate(self.moments, _more_committed)]
+        return [*accumulate(self.states, _more_committed)]
 
     def committed_by(self, time: int) -> TraceState | None:
         """Returns the first state with the highest commit index reached by a time."""
@@ -91,21 +91,21 @@ class NodeTimeline:
     def within(self, begin: int, end: int) -> Sequence[TraceState]:
         """Returns the states that cover a period. For a polled node, that includes the next poll."""
         first = max(0, bisect_right(self._times, begin) - 1)
-        return self.moments[first : bisect_right(self._times, end) + (not self.is_traced)]
+        return self.states[first : bisect_right(self._times, end) + (not self.is_traced)]
 
     @property
     def is_traced(self) -> bool:
         """True if every change was recorded, rather than sampled."""
-        return self.moments[0].line is not None
+        return self.states[0].line is not None
 
     @cached_property
     def applied(self) -> int:
         """The highest index that the node ever applied."""
-        return max(state.applied for state in self.moments)
+        return max(state.applied for state in self.states)
 
     @cached_property
-    def reigns(self) -> Sequence[Leadership]:
-        return [*_leaderships(self.moments, self.is_traced)]
+    def leaderships(self) -> Sequence[Leadership]:
+        return [*_leaderships(self.states, self.is_traced)]
 
 
 def _more_committed(one: TraceState, other: TraceState) -> TraceState:
@@ -116,24 +116,26 @@ SLACK_NS: Final = 300_000_000_000
 """Traces begin before the run does, and go on after its last event."""
 
 
-def lives(traces: Mapping[str, Sequence[Mapping[str, Any]]], base: int | None, end: int) -> dict[str, NodeTimeline]:
+def timelines_from_traces(
+    traces: Mapping[str, Sequence[Mapping[str, Any]]], base: int | None, end: int
+) -> dict[str, NodeTimeline]:
     """Builds timelines from traces. `base` is the nodes' monotonic time at the start, or None if it is unknown."""
     if base is None:
         return {}
     found = {node: NodeTimeline(node, [*_parse_trace(node, trace, base)]) for node, trace in traces.items()}
-    ends = [state.time for timeline in found.values() for state in (*timeline.moments[:1], *timeline.moments[-1:])]
+    ends = [state.time for timeline in found.values() for state in (*timeline.states[:1], *timeline.states[-1:])]
     fits = all(-SLACK_NS <= time <= end + SLACK_NS for time in ends)
-    return {node: timeline for node, timeline in found.items() if timeline.moments} if fits else {}
+    return {node: timeline for node, timeline in found.items() if timeline.states} if fits else {}
 
 
-def heard(statuses: Iterable[Mapping[str, Any]]) -> dict[str, NodeTimeline]:
+def timelines_from_statuses(statuses: Iterable[Mapping[str, Any]]) -> dict[str, NodeTimeline]:
     """Builds timelines from the monitor's status polls."""
     found: dict[str, list[TraceState]] = {}
     for status in statuses:
         time, node = whole(status.get("time")), status.get("node")
         if time is not None and isinstance(node, str) and (state := _parse_state(node, None, time, status)) is not None:
             found.setdefault(node, []).append(state)
-    return {node: NodeTimeline(node, sorted(moments, key=lambda state: state.time)) for node, moments in found.items()}
+    return {node: NodeTimeline(node, sorted(states, key=lambda state: state.time)) for node, states in found.items()}
 
 
 def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int) -> Iterator[TraceState]:
@@ -174,10 +176,10 @@ def _name(value: Any) -> str | None:
     return value if isinstance(value, str) else None
 
 
-def _leaderships(moments: Sequence[TraceState], is_traced: bool) -> Iterator[Leadership]:
+def _leaderships(states: Sequence[TraceState], is_traced: bool) -> Iterator[Leadership]:
     first: TraceState | None = None
     last: TraceState | None = None
-    for state in moments:
+    for state in states:
         if first is not None and last is not None:
             restarted = state.pid != first.pid or state.event == "start"
             if restarted or state.role != LEADER or state.term != first.term:

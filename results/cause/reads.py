@@ -36,7 +36,7 @@ class StaleRead(NamedTuple):
     """The log index of its state."""
     missed: int
     """The highest index that had been acknowledged."""
-    reign: Leadership
+    leadership: Leadership
     """The only leadership that can have authorized the read."""
 
 
@@ -45,10 +45,14 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     stale = _stale_read(operation, evidence)
     if stale is None:
         return None
-    old, lease = stale.reign, operation.invoke.read == "lease"
+    old, lease = stale.leadership, operation.invoke.read == "lease"
     begin, end = span_of(operation)
     begin, end = max(begin, old.begin), min(end, old.end)
-    newer = [reign for reign in evidence.reigns if reign.term > old.term and reign.begin <= end and reign.end >= begin]
+    newer = [
+        leadership
+        for leadership in evidence.leaderships
+        if leadership.term > old.term and leadership.begin <= end and leadership.end >= begin
+    ]
     if not newer or not (lease or _may_be_unconfirmed(old, end, evidence)):
         return None
     action = "still answered" if stale.node == old.node else f"still let {stale.node} answer a read"
@@ -64,9 +68,9 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     )
 
 
-def _may_be_unconfirmed(reign: Leadership, time: int, evidence: Evidence) -> bool:
+def _may_be_unconfirmed(leadership: Leadership, time: int, evidence: Evidence) -> bool:
     """Returns False if the leader's trace shows that a quorum confirmed every read."""
-    later = evidence.lives[reign.node].after(time)
+    later = evidence.timelines[leadership.node].after(time)
     return later is None or later.unconfirmed != 0
 
 
@@ -76,15 +80,15 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     known = evidence.committed_by(operation.invoke.time)
     if stale is None or known is None or known.commit < stale.missed:
         return None
-    elected, (begin, end) = stale.reign.elected, span_of(operation)
-    timeline = evidence.lives[stale.reign.node]
+    elected, (begin, end) = stale.leadership.elected, span_of(operation)
+    timeline = evidence.timelines[stale.leadership.node]
     if not timeline.is_traced or any(state.commit >= stale.missed for state in timeline.within(elected.time, begin)):
         return None
-    if any(reign.term > stale.reign.term and reign.begin <= end for reign in evidence.reigns):
+    if any(leadership.term > stale.leadership.term and leadership.begin <= end for leadership in evidence.leaderships):
         return None
     holds = elected.last_index >= known.commit
     count = known.commit - stale.saw
-    unconfirmed = _unconfirmed_read(stale.reign, begin, end, evidence)
+    unconfirmed = _unconfirmed_read(stale.leadership, begin, end, evidence)
     lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {pluralize(count, 'entry')}"
     answered = "answered a read" if stale.node == elected.node else f"let {stale.node} answer a read"
     claims: list[Claim] = [
@@ -96,9 +100,9 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     return cause((CONFIRMED if unconfirmed else OWN_COMMIT) if holds else HOLDS_ALL, claims)
 
 
-def _unconfirmed_read(reign: Leadership, begin: int, end: int, evidence: Evidence) -> TraceState | None:
+def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> TraceState | None:
     """Returns the trace record that shows an unconfirmed read in this period, if any."""
-    before, later = evidence.lives[reign.node].at(begin), evidence.lives[reign.node].after(end)
+    before, later = evidence.timelines[leadership.node].at(begin), evidence.timelines[leadership.node].after(end)
     if later is None or before is None or not later.unconfirmed:
         return None
     counted_before = before.unconfirmed or 0 if before.pid == later.pid else 0
@@ -119,5 +123,5 @@ def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
     missed = None if newest is None else index_of(newest)
     if missed is None or missed <= index:
         return None
-    reign = evidence.vouched(operation)
-    return None if reign is None else StaleRead(node, index, missed, reign)
+    leadership = evidence.serving_leadership(operation)
+    return None if leadership is None else StaleRead(node, index, missed, leadership)

@@ -26,9 +26,9 @@ def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Caus
     index = index_of(operation)
     if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
         return None
-    leadership = evidence.vouched(operation)
+    leadership = evidence.serving_leadership(operation)
     _, end = span_of(operation)
-    later = None if leadership is None else evidence.lives[leadership.node].after(end)
+    later = None if leadership is None else evidence.timelines[leadership.node].after(end)
     if leadership is None or later is None or later.line is None or later.commit >= index:
         return None
     applied = later.applied >= index
@@ -81,7 +81,7 @@ def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause
         [
             operation_claim(f"{node} answered a read from the state before entry {written:,}", operation),
             operation_claim(f", {describe_operation(last)},", last),
-            operation_claim(f" and said that it had applied entry {index:,}", operation),
+            operation_claim(f" and reported that it had applied entry {index:,}", operation),
         ],
     )
 

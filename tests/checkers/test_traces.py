@@ -61,7 +61,7 @@ def was_there(before: Sequence[Line], last: Line) -> bool:
     return False
 
 
-def test_a_node_that_loses_what_was_on_its_disk() -> None:
+def test_lost_durable_entries() -> None:
     lost = 0
     for seed in SEEDS:
         cluster, rng = grown(seed)
@@ -206,7 +206,7 @@ def test_durable_prefix(trace: list[Line], expected: list[str]) -> None:
     ],
     ids=["what was synced stays", "another node", "its files were damaged", "who knows"],
 )
-def test_disks_that_were_changed_on_purpose(faults: list[Event], is_judged: bool) -> None:
+def test_deliberately_damaged_disks(faults: list[Event], is_judged: bool) -> None:
     assert kinds({"n1": [BEFORE, RESTARTED]}, faults) == ["lost-entries"] * is_judged
 
 

@@ -11,7 +11,7 @@ from tests.harness.simulation.small import connect, lead, pass_time, run, starte
 def test_a_leader_is_deposed_before_it_has_committed(bug: str | None) -> None:
     cluster = started(3, bug=bug)
     found: list[str] = []
-    cluster.safety.notice = lambda broken: found.append(broken.text)
+    cluster.safety.notice = lambda violations: found.append(violations.text)
     pass_time(cluster, 0.2)
     leader = lead(cluster)
     for machine in cluster.running:

@@ -11,7 +11,7 @@ from tests.harness.simulation.small import lead, pass_time, started
 def test_the_wall_clock_is_set_forward(bug: str | None) -> None:
     cluster = started(3, bug=bug)
     found: list[str] = []
-    cluster.safety.notice = lambda broken: found.append(broken.text)
+    cluster.safety.notice = lambda violations: found.append(violations.text)
     pass_time(cluster, 0.2)
     request = {"id": 1, "op": "acquire", "key": "l", "ttl_ms": 1000}
     lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))

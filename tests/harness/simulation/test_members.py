@@ -80,6 +80,6 @@ def test_nodes_without_state_requests_are_not_compared() -> None:
 
         outcome = anew(create_plan(experiment(**QUIET)))
     assert "comparing members" in [phase["name"] for phase in outcome.phases]
-    told = verdicts(outcome)
-    assert "member-states" not in told
-    assert set(told.values()) == {Verdict.VALID}
+    reported = verdicts(outcome)
+    assert "member-states" not in reported
+    assert set(reported.values()) == {Verdict.VALID}

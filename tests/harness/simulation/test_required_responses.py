@@ -13,7 +13,7 @@ from tests.harness.simulation.small import follower, lead, make, pass_time, star
 
 def noticed(cluster: SimulatedCluster) -> list[str]:
     found: list[str] = []
-    cluster.safety.notice = lambda broken: found.append(broken.text)
+    cluster.safety.notice = lambda violations: found.append(violations.text)
     return found
 
 

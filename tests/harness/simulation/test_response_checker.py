@@ -32,23 +32,23 @@ class Clients:
     """`lost`: a command that was stored at index 2 and replaced there."""
 
     def __init__(self, committed: list[Committed], lost: dict[str, Any] | None = None) -> None:
-        self.broken: list[str] = []
+        self.violations: list[str] = []
 
         def stored(index: int, holds: Callable[[bytes], bool]) -> bool:
             return lost is not None and index == 2 and holds(encode(parse_command(lost)))
 
-        self.answers = ResponseChecker(lambda rule, what, **details: self.broken.append(rule), committed, stored)
+        self.checker = ResponseChecker(lambda rule, what, **details: self.violations.append(rule), committed, stored)
         for each in committed:
-            self.answers.on_commit(each.entry)
+            self.checker.on_commit(each.entry)
 
     def ask(self, request: dict[str, Any], index: int, applied: int = 9, **answer: Any) -> list[str]:
-        self.answers.on_request("n1", 7, request)
-        self.answers.on_response("n1", applied, 7, {"id": 1, "ok": True, "index": index, **answer})
-        return self.broken
+        self.checker.on_request("n1", 7, request)
+        self.checker.on_response("n1", applied, 7, {"id": 1, "ok": True, "index": index, **answer})
+        return self.violations
 
 
 @pytest.mark.parametrize(
-    ("request_", "index", "broken"),
+    ("request_", "index", "violations"),
     [
         (WRITE, 2, []),
         (WRITE, 4, ["answers-wait-for-commit"]),
@@ -57,8 +57,8 @@ class Clients:
         (IN_SESSION, 3, []),
     ],
 )
-def test_a_command_is_answered_by_its_own_entry(request_: dict[str, Any], index: int, broken: list[str]) -> None:
-    assert Clients(log(None, WRITE, IN_SESSION)).ask(request_, index) == broken
+def test_response_names_the_commands_own_entry(request_: dict[str, Any], index: int, violations: list[str]) -> None:
+    assert Clients(log(None, WRITE, IN_SESSION)).ask(request_, index) == violations
 
 
 def test_response_from_an_overwritten_entry() -> None:
@@ -72,9 +72,9 @@ def test_a_transaction_in_parts() -> None:
     assert Clients(log(None, TRANSFER)).ask(TRANSFER, 2) == []
 
 
-@pytest.mark.parametrize(("index", "broken"), [(1, []), (3, ["retries-take-effect-once"])])
-def test_a_retry_gets_the_first_answer(index: int, broken: list[str]) -> None:
-    assert Clients(log(IN_SESSION, None, IN_SESSION)).ask(IN_SESSION, index) == broken
+@pytest.mark.parametrize(("index", "violations"), [(1, []), (3, ["retries-take-effect-once"])])
+def test_retry_gets_the_first_response(index: int, violations: list[str]) -> None:
+    assert Clients(log(IN_SESSION, None, IN_SESSION)).ask(IN_SESSION, index) == violations
 
 
 def test_without_a_session_a_command_may_take_effect_twice() -> None:
@@ -82,7 +82,7 @@ def test_without_a_session_a_command_may_take_effect_twice() -> None:
 
 
 @pytest.mark.parametrize(
-    ("mode", "index", "broken"),
+    ("mode", "index", "violations"),
     [
         ("sequential", 9, []),
         ("sequential", 5, ["clients-never-go-back"]),
@@ -91,15 +91,15 @@ def test_without_a_session_a_command_may_take_effect_twice() -> None:
         ("lease", 10, []),  # the leader has answered
     ],
 )
-def test_the_index_of_a_read(mode: str, index: int, broken: list[str]) -> None:
+def test_the_index_of_a_read(mode: str, index: int, violations: list[str]) -> None:
     read = {"id": 1, "op": "read", "key": "k", "mode": mode, "min_index": 6}
-    assert Clients([]).ask(read, index, value=None) == broken
+    assert Clients([]).ask(read, index, value=None) == violations
 
 
 def test_refusals_and_unknown_requests_prove_nothing() -> None:
     clients = Clients([])
     assert clients.ask(WRITE, 8, ok=False) == []
-    clients.answers.on_response("n1", 0, 7, {"id": 1, "ok": True, "index": 8})
+    clients.checker.on_response("n1", 0, 7, {"id": 1, "ok": True, "index": 8})
     assert clients.ask({"id": [1], "op": "write"}, 8) == []
     assert clients.ask({"id": 1, "op": "transfer"}, 8) == []
 
@@ -124,11 +124,11 @@ def judged(change: Callable[[list[Any]], None], before: Sequence[int] = ()) -> s
     committed = log(None, IN_SESSION, lock, {**WRITE, "value": 6}, {**WRITE, "value": 8})
     found: list[str] = []
 
-    def broken(rule: str, what: str, **details: Any) -> None:
+    def violations(rule: str, what: str, **details: Any) -> None:
         found.append(rule)
         raise Stop
 
-    states = SnapshotChecker(cast(Any, broken), committed)
+    states = SnapshotChecker(cast(Any, violations), committed)
     for index in before:
         states.on_snapshot("n2", snapshot_at(committed, index, nothing), 100)
     snapshot = snapshot_at(committed, 3, change)

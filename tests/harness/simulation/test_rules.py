@@ -61,15 +61,15 @@ class FakeRaft:
 
 class Scene:
     def __init__(self, committed: Sequence[Any] = ()) -> None:
-        self.broken: list[str] = []
+        self.violations: list[str] = []
         self.texts: list[str] = []
         self.rules = Rules(BundledImplementation(), cast(Any, self._tell), self._tell, committed)
         self.number = 0
         self.now = 0.0
 
     def _tell(self, rule: str, what: str, **details: Any) -> None:
-        if not self.broken:  # what comes after the first one proves nothing
-            self.broken.append(rule)
+        if not self.violations:  # what comes after the first one proves nothing
+            self.violations.append(rule)
             self.texts.append(describe_violation(rule, what))
 
     def start(self, raft: FakeRaft, lease_s: float = 1.0) -> FakeRaft:
@@ -152,12 +152,12 @@ def test_violation_text_cites_statement_and_source() -> None:
 
 @pytest.mark.parametrize("durable", [True, False])
 @pytest.mark.parametrize("message", [VoteResponse(2, True), RequestVote(2, 0, 0)])
-def test_a_vote_is_durable_before_it_leaves(scene: Scene, message: VoteResponse | RequestVote, durable: bool) -> None:
+def test_vote_is_durable_before_it_is_sent(scene: Scene, message: VoteResponse | RequestVote, durable: bool) -> None:
     raft = scene.start(FakeRaft("n1"))
     raft.term, raft.vote = 2, "n1" if isinstance(message, RequestVote) else "n2"
     scene.ready(raft, durable=durable)
     scene.rules.on_send("n1", "n2", summarize(message))
-    assert scene.broken == ([] if durable else ["votes-are-durable-first"])
+    assert scene.violations == ([] if durable else ["votes-are-durable-first"])
 
 
 def test_durability_requires_a_completed_sync(scene: Scene) -> None:
@@ -166,13 +166,13 @@ def test_durability_requires_a_completed_sync(scene: Scene) -> None:
     scene.ready(raft, durable=False)
     scene.rules.on_persisted(cast(Raft, raft), scene.number)
     scene.rules.on_send("n1", "n2", summarize(VoteResponse(2, True)))
-    assert scene.broken == ["votes-are-durable-first"]
+    assert scene.violations == ["votes-are-durable-first"]
 
 
-def test_a_refusal_needs_nothing(scene: Scene) -> None:
+def test_denied_vote_needs_no_sync(scene: Scene) -> None:
     scene.start(FakeRaft("n1"))
     scene.rules.on_send("n1", "n2", summarize(VoteResponse(7, False)))
-    assert scene.broken == []
+    assert scene.violations == []
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_a_voter_compares_the_logs(
     scene.hear(voter, "n2", RequestVote(2, last_index, last_term))
     voter.term, voter.vote = 2, "n2"
     scene.ready(voter)
-    assert scene.broken == ([] if holds else ["voters-compare-logs"])
+    assert scene.violations == ([] if holds else ["voters-compare-logs"])
 
 
 def test_a_vote_that_is_repeated_is_not_compared_again(scene: Scene) -> None:
@@ -197,7 +197,7 @@ def test_a_vote_that_is_repeated_is_not_compared_again(scene: Scene) -> None:
         voter.term, voter.vote = 2, "n2"
         scene.ready(voter)
         scene.append(voter, 2)
-    assert scene.broken == []
+    assert scene.violations == []
 
 
 def test_a_vote_that_changes_within_a_term(scene: Scene) -> None:
@@ -205,13 +205,13 @@ def test_a_vote_that_changes_within_a_term(scene: Scene) -> None:
     scene.hear(voter, "n3", RequestVote(2, 0, 0))
     voter.vote = "n3"
     scene.ready(voter)
-    assert scene.broken == ["one-vote-a-term"]
+    assert scene.violations == ["one-vote-a-term"]
 
 
 @pytest.mark.parametrize(("voters", "holds"), [(("n2", "n3"), True), (("n2",), False), ((), False)])
 def test_leader_needs_a_quorum_of_votes(scene: Scene, voters: tuple[str, ...], holds: bool) -> None:
     scene.elect(scene.start(FakeRaft("n1", 4)), *voters)
-    assert scene.broken == ([] if holds else ["elected-by-a-quorum"])
+    assert scene.violations == ([] if holds else ["elected-by-a-quorum"])
 
 
 def test_a_vote_of_another_term_elects_nobody(scene: Scene) -> None:
@@ -219,7 +219,7 @@ def test_a_vote_of_another_term_elects_nobody(scene: Scene) -> None:
     leader.role, leader.term = Role.CANDIDATE, 5
     scene.ready(leader)
     scene.elect(leader, "n2")
-    assert scene.broken == ["elected-by-a-quorum"]
+    assert scene.violations == ["elected-by-a-quorum"]
     assert "with the votes of n1 and n2, and n3's of term 4: " in scene.texts[0]
 
 
@@ -231,7 +231,7 @@ def test_entry_is_durable_before_acknowledgement(scene: Scene, match: int, holds
     raft = scene.start(FakeRaft("n1", terms=[1, 1, 1]))
     scene.append(raft, 1, durable=False)
     scene.rules.on_send("n1", "n2", summarize(AppendAccepted(1, match)))
-    assert scene.broken == ([] if holds else ["entries-are-durable-first"])
+    assert scene.violations == ([] if holds else ["entries-are-durable-first"])
 
 
 @pytest.fixture
@@ -245,14 +245,14 @@ def led(scene: Scene) -> Scene:
 def test_append_needs_a_matching_previous_entry(led: Scene, terms: list[int], holds: bool) -> None:
     follower = led.start(FakeRaft("n2", 4, terms=terms))
     led.follow(follower, "n1", AppendEntries(4, 2, 3, 0, (entry(3, 4),)), 3, entry(3, 4))
-    assert led.broken == ([] if holds else ["previous-entries-match"])
+    assert led.violations == ([] if holds else ["previous-entries-match"])
 
 
 @pytest.mark.parametrize(("terms", "holds"), [([1, 3], True), ([1, 2], False), ([1, 3, 3], False), ([1] * 5, False)])
 def test_acknowledged_log_matches_the_leader(led: Scene, terms: list[int], holds: bool) -> None:
     follower = led.start(FakeRaft("n2", 4, terms=terms))
     led.follow(follower, "n1", Heartbeat(4, 0, 1), len(terms))
-    assert led.broken == ([] if holds else ["matches-are-true"])
+    assert led.violations == ([] if holds else ["matches-are-true"])
 
 
 @pytest.mark.parametrize(
@@ -263,19 +263,21 @@ def test_acknowledged_log_matches_the_leader(led: Scene, terms: list[int], holds
         ((), [1, 2], False),
     ],
 )
-def test_only_what_conflicts_is_removed(led: Scene, stored: tuple[Entry, ...], left: list[int], holds: bool) -> None:
+def test_only_conflicting_entries_are_removed(
+    led: Scene, stored: tuple[Entry, ...], left: list[int], holds: bool
+) -> None:
     follower = led.start(FakeRaft("n2", 4, terms=[1, 2, 2]))
     follower.terms = left
     led.ready(follower, *stored)
-    assert (led.broken == []) == holds
-    assert set(led.broken) <= {"only-conflicts-are-cut"}
+    assert (led.violations == []) == holds
+    assert set(led.violations) <= {"only-conflicts-are-cut"}
 
 
 @pytest.mark.parametrize(("term", "holds"), [(3, True), (2, False)])
 def test_a_log_stays_only_if_it_has_the_snapshots_last_entry(led: Scene, term: int, holds: bool) -> None:
     follower = led.start(FakeRaft("n2", 4, terms=[1, term, term]))
     led.follow(follower, "n1", InstallSnapshot(4, 2, 3, FIVE, 0, b"", True), 2)
-    assert led.broken == ([] if holds else ["snapshots-replace-other-logs"])
+    assert led.violations == ([] if holds else ["snapshots-replace-other-logs"])
 
 
 @pytest.mark.parametrize(
@@ -290,7 +292,7 @@ def test_overwritten_entries_are_stored(scene: Scene, log: list[int], stored: tu
     follower = scene.start(FakeRaft("n2", 4, terms=[1, 2, 2]))
     follower.terms = log
     scene.ready(follower, *stored)
-    assert scene.broken == ([] if holds else ["entries-are-durable-first"])
+    assert scene.violations == ([] if holds else ["entries-are-durable-first"])
 
 
 @pytest.mark.parametrize(("accepted", "holds"), [(2, True), (1, False), (0, False)])
@@ -300,7 +302,7 @@ def test_a_follower_commits_what_it_has_accepted(led: Scene, accepted: int, hold
         led.follow(follower, "n1", AppendEntries(4, accepted, [0, 1, 3][accepted], 0, ()), accepted)
     follower.commit = 2
     led.ready(follower)
-    assert led.broken == ([] if holds else ["commits-follow-the-match"])
+    assert led.violations == ([] if holds else ["commits-follow-the-match"])
 
 
 def test_replacement_discards_acknowledgements(led: Scene) -> None:
@@ -309,18 +311,18 @@ def test_replacement_discards_acknowledgements(led: Scene) -> None:
     follower = led.start(FakeRaft("n2", 4, terms=[1, 3]))
     follower.commit = 2
     led.ready(follower)
-    assert led.broken == ["commits-follow-the-match"]
+    assert led.violations == ["commits-follow-the-match"]
 
 
 @pytest.mark.parametrize(("commit", "holds"), [(2, True), (1, False)])
 def test_only_what_is_committed_is_applied(scene: Scene, commit: int, holds: bool) -> None:
     raft = scene.start(FakeRaft("n1", terms=[1, 1], commit=commit))
     scene.ready(raft, committed=[entry(1, 1), entry(2, 1)])
-    assert scene.broken == ([] if holds else ["only-committed-is-applied"])
+    assert scene.violations == ([] if holds else ["only-committed-is-applied"])
 
 
 @pytest.mark.parametrize("log", [[1, 1, 2, 2], [1, 1, 2]])
-def test_a_snapshot_may_take_the_place_of_a_log_that_was_not_committed(scene: Scene, log: list[int]) -> None:
+def test_snapshot_may_replace_an_uncommitted_log(scene: Scene, log: list[int]) -> None:
     """And may not be durable yet when the node ends. (Found by the seeds 766788830 of 60 s, where the log was longer,
     and 3000607, where it ended at the same index.)"""
     follower = scene.start(FakeRaft("n2", terms=log))
@@ -330,11 +332,11 @@ def test_a_snapshot_may_take_the_place_of_a_log_that_was_not_committed(scene: Sc
     for terms in (log, [1, 1, 3]):
         follower.terms = terms
         scene.start(follower)
-    assert scene.broken == []
+    assert scene.violations == []
     scene.rules.on_send("n2", "n1", summarize(AppendAccepted(3, 3)))
     follower.terms = [1, 1]
     scene.start(follower)
-    assert scene.broken == ["entries-are-kept"]
+    assert scene.violations == ["entries-are-kept"]
 
 
 @pytest.mark.parametrize(
@@ -355,7 +357,7 @@ def test_a_durable_log_is_there_after_a_restart(scene: Scene, recovered: list[in
     scene.ready(raft, entry(3, 4), durable=False)
     raft.terms = recovered
     scene.start(raft)
-    assert scene.broken == ([] if holds else ["what-is-durable-stays"])
+    assert scene.violations == ([] if holds else ["what-is-durable-stays"])
 
 
 @pytest.mark.parametrize(("recovered", "holds"), [([1, 1, 9], True), ([1, 1, 9, 9], True), ([1, 1, 9, 6], False)])
@@ -367,7 +369,7 @@ def test_entries_replaced_by_a_snapshot_stay_gone(scene: Scene, recovered: list[
     scene.ready(raft, durable=False, snapshot=Snapshot(3, 9, FIVE, b""))
     raft.terms, raft.first_index = recovered, 4
     scene.start(raft)
-    assert scene.broken == ([] if holds else ["what-is-durable-stays"])
+    assert scene.violations == ([] if holds else ["what-is-durable-stays"])
 
 
 @pytest.mark.parametrize(("term", "holds"), [(2, True), (3, False)])
@@ -375,27 +377,27 @@ def test_a_log_that_has_the_snapshots_last_entry_keeps_what_follows(led: Scene, 
     follower = led.start(FakeRaft("n2", 4, terms=[1, term, term]))
     follower.terms = [1, 3]
     led.ready(follower, snapshot=Snapshot(2, 3, FIVE, b""))
-    assert led.broken == ([] if holds else ["logs-outlive-snapshots"])
+    assert led.violations == ([] if holds else ["logs-outlive-snapshots"])
 
 
 # What a leader commits
 
 
 @pytest.mark.parametrize(
-    ("accepting", "index", "broken"),
+    ("accepting", "index", "violations"),
     [
         (("n2", "n3"), 3, []),
         (("n2",), 3, ["committed-by-a-quorum"]),
         (("n2", "n3"), 2, ["own-term-is-counted"]),  # figure 8
     ],
 )
-def test_commit_by_counting_replicas(led: Scene, accepting: tuple[str, ...], index: int, broken: list[str]) -> None:
+def test_commit_by_counting_replicas(led: Scene, accepting: tuple[str, ...], index: int, violations: list[str]) -> None:
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in accepting:
         led.hear(leader, name, AppendAccepted(4, 3))
     leader.commit = index
     led.ready(leader)
-    assert led.broken == broken
+    assert led.violations == violations
 
 
 @pytest.mark.parametrize("answer", [AppendAccepted(3, 3), AppendAccepted(4, 2)])
@@ -405,7 +407,7 @@ def test_stale_acknowledgements_do_not_count(led: Scene, answer: AppendAccepted)
         led.hear(leader, name, answer)
     leader.commit = 3
     led.ready(leader)
-    assert led.broken == ["committed-by-a-quorum"]
+    assert led.violations == ["committed-by-a-quorum"]
 
 
 def test_a_leader_counts_itself_when_its_own_entry_is_durable(led: Scene) -> None:
@@ -415,7 +417,7 @@ def test_a_leader_counts_itself_when_its_own_entry_is_durable(led: Scene) -> Non
         led.hear(leader, name, AppendAccepted(4, 4))
     leader.commit = 4
     led.ready(leader, durable=False)
-    assert led.broken == ["leaders-count-what-is-durable"]
+    assert led.violations == ["leaders-count-what-is-durable"]
 
 
 @pytest.mark.parametrize("learners", [frozenset({"n4", "n5"}), frozenset[str]()])
@@ -426,7 +428,7 @@ def test_only_voters_count(scene: Scene, learners: frozenset[str]) -> None:
         scene.hear(leader, name, AppendAccepted(4, 1))
     leader.commit = 1
     scene.ready(leader)
-    assert scene.broken == ["only-voters-count"]
+    assert scene.violations == ["only-voters-count"]
     assert ("n4, a learner" if learners else "n4, a non-member") in scene.texts[0]
 
 
@@ -435,7 +437,7 @@ def test_commit_may_use_the_previous_configuration(scene: Scene) -> None:
     scene.hear(leader, "n2", AppendAccepted(4, 2))
     leader.commit, leader.configuration = 2, FIVE
     scene.ready(leader)
-    assert scene.broken == []
+    assert scene.violations == []
 
 
 # Membership
@@ -444,7 +446,7 @@ JOINT = Configuration(FIVE.voters, THREE.voters)
 
 
 @pytest.mark.parametrize(
-    ("before", "committed", "after", "broken"),
+    ("before", "committed", "after", "violations"),
     [
         (JOINT, True, FIVE, []),
         (JOINT, False, FIVE, ["joint-is-committed-first"]),
@@ -455,7 +457,7 @@ JOINT = Configuration(FIVE.voters, THREE.voters)
     ],
 )
 def test_changes_of_the_membership(
-    scene: Scene, before: Configuration, committed: bool, after: Configuration, broken: list[str]
+    scene: Scene, before: Configuration, committed: bool, after: Configuration, violations: list[str]
 ) -> None:
     leader = scene.elect(scene.start(FakeRaft("n1", 4, configuration=THREE)), "n2", "n3")
     leader.terms.append(4)
@@ -468,7 +470,7 @@ def test_changes_of_the_membership(
     leader.terms.append(4)
     leader.configuration = after
     scene.ready(leader, entry(3, 4, after))
-    assert scene.broken == broken
+    assert scene.violations == violations
 
 
 def test_the_newest_configuration_in_the_log_counts(scene: Scene) -> None:
@@ -477,20 +479,20 @@ def test_the_newest_configuration_in_the_log_counts(scene: Scene) -> None:
     scene.ready(follower, entry(1, 4, JOINT))
     follower.terms, follower.configuration = [5], THREE
     scene.ready(follower, entry(1, 5))
-    assert scene.broken == []
+    assert scene.violations == []
     follower.terms = [5, 5]
     scene.ready(follower, entry(2, 5, JOINT))
-    assert scene.broken == ["newest-configuration-counts"]
+    assert scene.violations == ["newest-configuration-counts"]
 
 
 @pytest.mark.parametrize(("members", "holds"), [(THREE, True), (JOINT, False)])
-def test_a_snapshot_takes_the_members_of_the_log_away(scene: Scene, members: Configuration, holds: bool) -> None:
+def test_snapshot_replaces_the_configuration(scene: Scene, members: Configuration, holds: bool) -> None:
     follower = scene.start(FakeRaft("n2", 4, configuration=THREE))
     follower.terms, follower.configuration = [4, 4, 4], JOINT
     scene.ready(follower, entry(1, 4), entry(2, 4), entry(3, 4, JOINT))
     follower.terms, follower.configuration = [5, 5], members
     scene.ready(follower, snapshot=Snapshot(2, 5, THREE, b""))
-    assert scene.broken == ([] if holds else ["snapshots-bring-their-members"])
+    assert scene.violations == ([] if holds else ["snapshots-bring-their-members"])
 
 
 @pytest.mark.parametrize(("named", "holds"), [(THREE, False), (JOINT, True), (FIVE, False)])
@@ -499,7 +501,7 @@ def test_a_snapshot_names_the_members_at_its_end(scene: Scene, named: Configurat
     follower.terms, follower.configuration = [4, 4, 4], FIVE
     scene.ready(follower, entry(1, 4, JOINT), entry(2, 4), entry(3, 4, FIVE))
     scene.rules.on_snapshot(cast(Raft, follower), Snapshot(2, 4, named, b""))
-    assert scene.broken == ([] if holds else ["snapshots-name-their-members"])
+    assert scene.violations == ([] if holds else ["snapshots-name-their-members"])
 
 
 # Reads
@@ -511,11 +513,11 @@ def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool
     follower = scene.start(FakeRaft("n2", 4))
     scene.rules.on_read(cast(Raft, follower), 7)
     scene.ready(follower, reads=[ReadState(7, index)])
-    assert scene.broken == ([] if holds else ["reads-see-what-is-committed"])
+    assert scene.violations == ([] if holds else ["reads-see-what-is-committed"])
 
 
 @pytest.mark.parametrize(
-    ("index", "answers", "broken"),
+    ("index", "responses", "violations"),
     [
         (3, ("n2", "n3"), []),
         (3, ("n2",), ["reads-are-confirmed"]),
@@ -524,7 +526,7 @@ def test_a_followers_read_sees_what_was_committed(index: int | None, holds: bool
     ],
 )
 @pytest.mark.parametrize("asker", ["n1", "n4"])
-def test_reads(led: Scene, index: int, answers: tuple[str, ...], broken: list[str], asker: str) -> None:
+def test_reads(led: Scene, index: int, responses: tuple[str, ...], violations: list[str], asker: str) -> None:
     """Answers that came before the read confirm nothing."""
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
@@ -533,13 +535,13 @@ def test_reads(led: Scene, index: int, answers: tuple[str, ...], broken: list[st
         led.rules.on_read(cast(Raft, leader), 7)
     else:
         led.hear(leader, asker, ReadIndexRequest(4, 7))
-    for name in answers:
+    for name in responses:
         led.hear(leader, name, HeartbeatResponse(4, 2))
     if asker == "n1":
         led.ready(leader, reads=[ReadState(7, index)])
     else:
         led.ready(leader, messages=[(asker, ReadIndexResponse(4, 7, index))])
-    assert led.broken == broken
+    assert led.violations == violations
 
 
 @pytest.mark.parametrize(("now", "wall", "holds"), [(0.99, 0.99, True), (1.1, 1.1, False), (1.1, 0.1, False)])
@@ -549,7 +551,7 @@ def test_leases_end_in_time(led: Scene, now: float, wall: float, holds: bool) ->
         led.hear(leader, name, HeartbeatResponse(4, 1))
     assert led.rules.lease_ends("n1") == 1.0
     led.rules.on_lease_read(cast(Raft, leader), 3, now, wall)
-    assert led.broken == ([] if holds else ["leases-end-in-time"])
+    assert led.violations == ([] if holds else ["leases-end-in-time"])
     assert ("set back by 1.0 s" in "".join(led.texts)) == (wall < 0.5)
 
 
@@ -559,7 +561,7 @@ def test_a_lease_ends_with_a_transfer(led: Scene) -> None:
         led.hear(leader, name, HeartbeatResponse(4, 1))
     led.rules.on_send("n1", "n2", summarize(TimeoutNow(4)))
     led.rules.on_lease_read(cast(Raft, leader), 3, 0.1, 0.1)
-    assert led.broken == ["leases-end-with-a-transfer"]
+    assert led.violations == ["leases-end-with-a-transfer"]
 
 
 @pytest.mark.parametrize(
@@ -585,4 +587,4 @@ def test_a_voter_keeps_a_lease_that_it_has_confirmed_also_after_a_restart(
     scene.hear(voter, "n3", request_)
     scene.ready(voter, messages=[("n3", answer or VoteResponse(5, True))])
     breaks = now < 1 and round_ and answer is not None and answer != VoteResponse(5, False)
-    assert scene.broken == (["voters-keep-leases"] if breaks else [])
+    assert scene.violations == (["voters-keep-leases"] if breaks else [])

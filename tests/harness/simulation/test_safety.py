@@ -214,7 +214,7 @@ def test_two_nodes_commit_different_entries(checked: Checked) -> None:
     checked.violated(Log("n3", 2), ready(committed=(entry(1, 2),)), "n3 commits a different entry 1 than other nodes")
 
 
-def test_a_gap(checked: Checked) -> None:
+def test_gap_in_committed_entries(checked: Checked) -> None:
     checked.violated(
         Log("n1", 1, 1), ready(committed=(entry(2, 1),)), "n1 commits entry 2, and nobody has committed entry 1"
     )
@@ -233,7 +233,7 @@ def test_states_that_differ_though_logs_are_equal(checked: Checked) -> None:
     checked.seen("n1 has applied different entries than other nodes up to entry 5")
 
 
-def test_an_entry_that_was_left_out(checked: Checked) -> None:
+def test_skipped_entry(checked: Checked) -> None:
     entries = tuple(entry(index, 1, b"%d" % index) for index in range(1, 5))
     checked.sees(Log("n1", 1, 1, 1, 1), ready(*entries, committed=entries))
     empty = "00" * 16

@@ -30,12 +30,12 @@ def evidence() -> Evidence:
     return story([WRITE, READ], {"n1": OLD, "n2": NEW})
 
 
-def judged(*anomalies: dict[str, Any], verdict: str = "invalid") -> dict[str, Any]:
+def verdict_with(*anomalies: dict[str, Any], verdict: str = "invalid") -> dict[str, Any]:
     return {"verdict": verdict, "anomalies": [*anomalies]}
 
 
 def test_anomalies_are_grouped_by_cause(evidence: Evidence) -> None:
-    found = find_causes(judged(BEHIND, VOTE, STALE, {"kind": "odd"}), evidence)
+    found = find_causes(verdict_with(BEHIND, VOTE, STALE, {"kind": "odd"}), evidence)
     assert [(cause.rule, cause.anomalies) for cause in found] == [
         ("votes-are-kept", (1,)),
         ("reads-are-confirmed", (2, 0)),
@@ -45,7 +45,7 @@ def test_anomalies_are_grouped_by_cause(evidence: Evidence) -> None:
 
 
 def test_causes_round_trip_through_verdict_json(evidence: Evidence) -> None:
-    kept = msgspec.json.decode(msgspec.json.encode(with_causes({"seed": 1, **judged(STALE)}, evidence)))
+    kept = msgspec.json.decode(msgspec.json.encode(with_causes({"seed": 1, **verdict_with(STALE)}, evidence)))
     assert [*kept][:3] == ["verdict", "cause", "other_causes"]
     assert kept["cause"]["text"] == WHY
     assert stored(kept) == find_causes(kept, evidence)
@@ -53,7 +53,7 @@ def test_causes_round_trip_through_verdict_json(evidence: Evidence) -> None:
 
 
 def test_only_invalid_runs_have_causes(evidence: Evidence) -> None:
-    kept = with_causes(judged(verdict="valid"), evidence)
+    kept = with_causes(verdict_with(verdict="valid"), evidence)
     assert (kept["cause"], kept["other_causes"], stored(kept)) == (None, [], [])
 
 
@@ -64,7 +64,7 @@ def test_unreadable_causes_are_recomputed(verdict: dict[str, Any]) -> None:
 
 
 def test_each_claim_leads_to_its_evidence(evidence: Evidence) -> None:
-    claims = find_causes(judged(STALE), evidence)[0].claims
+    claims = find_causes(verdict_with(STALE), evidence)[0].claims
     assert [(claim.text, address(claim)) for claim in claims] == [
         ("n1", "t=0.000-0.050"),
         (" still answered", "t=0.150-0.260&op=2&q=key:r1"),
@@ -86,8 +86,8 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
         assert f"| `{rule}` | {text} | {source} | {', '.join(sorted(requires))} |" in manual
 
 
-def test_what_the_simulator_saw_comes_first(evidence: Evidence) -> None:
-    found = find_causes(judged(STALE, BEHIND, VOTE), evidence)
+def test_simulator_findings_come_first(evidence: Evidence) -> None:
+    found = find_causes(verdict_with(STALE, BEHIND, VOTE), evidence)
     assert [cause.rule for cause in found] == ["votes-are-kept", "reads-are-confirmed"]
 
 
@@ -96,14 +96,16 @@ def test_what_the_simulator_saw_comes_first(evidence: Evidence) -> None:
     [("stale-read", ["reads-are-confirmed"]), ("odd", ["reads-are-confirmed", ""])],
 )
 def test_anomalies_of_one_kind_share_a_cause(kind: str, rules: list[str], evidence: Evidence) -> None:
-    found = find_causes(judged(STALE, {"kind": kind, "operations": []}), evidence)
+    found = find_causes(verdict_with(STALE, {"kind": kind, "operations": []}), evidence)
     assert [cause.rule for cause in found] == rules
 
 
 def test_wrong_states_explain_the_rest() -> None:
     write = done(100, 120, "write", 7, index=12)
     traces = {"n1": [was(0, "leader", 1, 9), was(130, "leader", 1, 11, 12)]}
-    found = find_causes(judged({"kind": "odd"}, {"kind": "lost-write", "operations": [0]}), story([write], traces))
+    found = find_causes(
+        verdict_with({"kind": "odd"}, {"kind": "lost-write", "operations": [0]}), story([write], traces)
+    )
     assert [(cause.rule, cause.anomalies) for cause in found] == [("answers-wait-for-commit", (1, 0))]
 
 
@@ -111,12 +113,12 @@ def test_unknown_cause_lists_active_faults() -> None:
     cut = story([done(100, 120, "read", 7, index=12), isolated("n1", 40, None)], {"n1": [was(0, "follower", 1, 9)]})
     text = "not known: the nodes' traces do not tell. n1 served the last operation while partitioned from the majority"
     text += ", since 0.0 s"
-    assert find_causes(judged({"kind": "odd", "operations": [2]}), cut)[0].text == text
+    assert find_causes(verdict_with({"kind": "odd", "operations": [2]}), cut)[0].text == text
     alone = Evidence.of(History([]))
     text = "not known: a history alone does not tell what the nodes did"
-    assert find_causes(judged({"kind": "odd"}), alone)[0].text == text
+    assert find_causes(verdict_with({"kind": "odd"}), alone)[0].text == text
 
 
 def test_cause_does_not_repeat_its_finding() -> None:
-    kept = with_causes(judged(VOTE), Evidence.of(History([])))
+    kept = with_causes(verdict_with(VOTE), Evidence.of(History([])))
     assert summary(kept, width=200).count("n4 has forgotten its vote") == 1

@@ -19,7 +19,7 @@ def back(last: int) -> dict[str, Any]:
     return was(900, "follower", 1, 0, last, event="start", pid=2)
 
 
-def told(evidence: Evidence) -> tuple[str, str] | None:
+def reported(evidence: Evidence) -> tuple[str, str] | None:
     for found in (Losses(evidence), Elections(evidence)):
         if (why := found.explain(evidence.all_operations)) is not None:
             return why.rule, why.text
@@ -45,15 +45,15 @@ READ = done(1000, 1010, "read", 50, node="n2", index=8, key="r8")
     ],
     ids=["with a write", "by itself", "others", "nothing", "its disk was damaged", "its disk was replaced"],
 )
-def test_a_node_that_comes_back_without_entries(last: int, faults: list[str], text: str | None) -> None:
+def test_restart_without_durable_entries(last: int, faults: list[str], text: str | None) -> None:
     harm = [fault(kind, 400, 850, f"f{number}", targets=["n2"]) for number, kind in enumerate(faults)]
     evidence = story([WRITE, READ, *harm], {"n2": [*LEADS, back(last)]})
-    assert told(evidence) == (None if text is None else ("entries-are-kept", text))
+    assert reported(evidence) == (None if text is None else ("entries-are-kept", text))
 
 
-def test_what_was_not_on_the_disk_may_be_lost() -> None:
+def test_unsynced_entries_may_be_lost() -> None:
     leads = [LEADS[0], LEADS[1] | {"durable_index": 8}]
-    assert told(story([WRITE, READ], {"n2": [*leads, back(8)]})) is None
+    assert reported(story([WRITE, READ], {"n2": [*leads, back(8)]})) is None
 
 
 def voted(time: int, term: int, vote: str | None, last: int, last_term: int, **more: Any) -> dict[str, Any]:
@@ -76,13 +76,13 @@ def test_a_vote_for_a_log_that_is_behind() -> None:
         "n2 voted for n1 in term 2, though its own log went up to entry 7 of term 1 and n1's only up to entry 5 of "
         "term 1, and n1 was elected"
     )
-    assert told(evidence) == ("voters-compare-logs", text)
+    assert reported(evidence) == ("voters-compare-logs", text)
 
 
 @pytest.mark.parametrize("better", [(5, 1), (4, 1), (9, 0)], ids=["the same", "shorter", "longer, of an older term"])
 def test_a_vote_for_a_log_that_is_not_behind(better: tuple[int, int]) -> None:
     voters = {name: [voted(0, 1, None, *better), voted(490, 2, "n1", *better)] for name in ("n2", "n3")}
-    assert told(story([WRITE, READ], {**QUIET, **voters, "n1": elected("n1", 500, 2, 5, 1)})) is None
+    assert reported(story([WRITE, READ], {**QUIET, **voters, "n1": elected("n1", 500, 2, 5, 1)})) is None
 
 
 @pytest.mark.parametrize(
@@ -94,11 +94,11 @@ def test_one_vote_for_two_leaders(pid: int, rule: str, then: str) -> None:
     both = [voted(490, 2, "n1", 5, 1), voted(690, 2, "n4", 5, 1, pid=pid)]
     others = {"n2": [voted(490, 2, "n1", 5, 1)], "n5": [voted(690, 2, "n4", 5, 1)]}
     evidence = story([WRITE, READ], {**leaders, **others, "n3": both})
-    assert told(evidence) == (rule, f"n3 voted for n1 in term 2, {then} for n4 too, so that both led it")
+    assert reported(evidence) == (rule, f"n3 voted for n1 in term 2, {then} for n4 too, so that both led it")
 
 
 def test_a_leader_without_a_majority() -> None:
     voter = {"n2": [voted(0, 1, None, 3, 1), voted(490, 2, "n1", 3, 1), voted(2000, 2, "n1", 3, 1)]}
     evidence = story([WRITE, READ], {**QUIET, **voter, "n1": elected("n1", 500, 2, 5, 1)})
     text = "n1 led term 2, though of 5 voters only n1 and n2 voted for it"
-    assert told(evidence) == ("elected-by-a-quorum", text)
+    assert reported(evidence) == ("elected-by-a-quorum", text)

@@ -17,37 +17,37 @@ OLD = [was(0, "leader", 4, 9), was(300, "leader", 4, 9)]
 NEW = [was(0, "follower", 4, 9, leader="n1"), was(80, "leader", 5, 11), was(300, "leader", 5, 12, event="interval")]
 
 
-def said(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
+def output(rule: Any, evidence: Evidence) -> tuple[str, str] | None:
     found = [rule(operation, evidence) for operation in evidence.all_operations]
-    told = [cause for cause in found if cause is not None]
-    assert len(told) < 2, "only the read can be told of"
-    return (told[0].rule, told[0].text) if told else None
+    reported = [cause for cause in found if cause is not None]
+    assert len(reported) < 2, "only the read can be told of"
+    return (reported[0].rule, reported[0].text) if reported else None
 
 
 def test_deposed_leader_cause_names_both_terms() -> None:
     evidence = story([WRITE, READ, isolated("n1", 40, None)], {"n1": OLD, "n2": NEW})
     text = "n1, cut off since 0.0 s, still answered as the leader of term 4 while n2 led term 5"
-    assert said(deposed_leader, evidence) == ("reads-are-confirmed", text)
+    assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
 
 
 def test_healed_partition_is_not_mentioned() -> None:
     evidence = story([WRITE, READ, isolated("n1", 40, 150)], {"n1": OLD, "n2": NEW})
-    told = said(deposed_leader, evidence)
-    assert told is not None
-    assert told[1].startswith("n1 still answered as")
+    reported = output(deposed_leader, evidence)
+    assert reported is not None
+    assert reported[1].startswith("n1 still answered as")
 
 
-def test_a_follower_s_answer_is_its_leader_s() -> None:
+def test_follower_read_is_attributed_to_its_leader() -> None:
     asked = done(200, 210, "read", 6, node="n3", index=9, process=2)
     evidence = story([WRITE, asked], {"n1": OLD, "n2": NEW, "n3": [was(0, "follower", 4, 9, leader="n1")]})
     text = "n1 still let n3 answer a read as the leader of term 4 while n2 led term 5"
-    assert said(deposed_leader, evidence) == ("reads-are-confirmed", text)
+    assert output(deposed_leader, evidence) == ("reads-are-confirmed", text)
 
 
-def test_a_read_by_lease_breaks_another_rule() -> None:
+def test_lease_read_violates_the_lease_invariant() -> None:
     evidence = story([WRITE, done(200, 210, "read", 6, index=9, read="lease")], {"n1": OLD, "n2": NEW})
     text = "n1 still answered by its lease as the leader of term 4 while n2 led term 5"
-    assert said(deposed_leader, evidence) == ("leases-end-in-time", text)
+    assert output(deposed_leader, evidence) == ("leases-end-in-time", text)
 
 
 ELECTED = [was(0, "follower", 4, 9, 12, leader="n2"), was(150, "leader", 5, 9, 12), was(230, "leader", 5, 13)]
@@ -61,18 +61,18 @@ BEFORE = [was(0, "leader", 4, 9), was(110, "leader", 4, 12), was(130, "leader", 
 def test_a_new_leader_may_not_know_what_is_committed(last: int, rule: str, how: str) -> None:
     elected = [ELECTED[0] | {"last_index": last}, ELECTED[1] | {"last_index": last}, ELECTED[2]]
     evidence = story([WRITE, READ], {"n1": elected, "n2": BEFORE})
-    assert said(deposed_leader, evidence) is None
+    assert output(deposed_leader, evidence) is None
     text = f"n1 answered a read 60 ms after it was elected, {how} 3 entries that were committed"
-    assert said(new_leader, evidence) == (rule, text)
+    assert output(new_leader, evidence) == (rule, text)
 
 
 @pytest.mark.parametrize("unasked", [0, 3])
 def test_trace_shows_unconfirmed_reads(unasked: int) -> None:
     elected = [*ELECTED[:2], ELECTED[2] | {"reads": {"nothing": unasked}}]
-    told = said(new_leader, story([WRITE, READ], {"n1": elected, "n2": BEFORE}))
+    reported = output(new_leader, story([WRITE, READ], {"n1": elected, "n2": BEFORE}))
     text = "n1 answered a read 60 ms after it was elected, without asking anybody and before it knew 3 entries that"
-    assert told is not None
-    assert (told[0] == "reads-are-confirmed", told[1].startswith(text)) == (unasked > 0, unasked > 0)
+    assert reported is not None
+    assert (reported[0] == "reads-are-confirmed", reported[1].startswith(text)) == (unasked > 0, unasked > 0)
 
 
 @pytest.mark.parametrize(
@@ -87,12 +87,12 @@ def test_trace_shows_unconfirmed_reads(unasked: int) -> None:
 )
 def test_no_cause_without_conclusive_traces(traces: dict[str, Any]) -> None:
     evidence = story([WRITE, READ], traces)
-    assert (said(deposed_leader, evidence), said(new_leader, evidence)) == (None, None)
+    assert (output(deposed_leader, evidence), output(new_leader, evidence)) == (None, None)
 
 
-def test_a_read_that_missed_nothing_is_right() -> None:
+def test_fresh_read_has_no_cause() -> None:
     evidence = story([WRITE, done(90, 210, "read", 6, index=9, process=2)], {"n1": OLD, "n2": NEW})
-    assert said(deposed_leader, evidence) is None
+    assert output(deposed_leader, evidence) is None
 
 
 def poll(time: int, node: str, role: str, term: int, leader: str | None) -> dict[str, Any]:
@@ -106,4 +106,4 @@ def test_polled_statuses_can_prove_leadership(term: int) -> None:
     new = [poll(150, "n2", "leader", 5, "n2"), poll(450, "n2", "leader", 5, "n2")]
     evidence = replace(story([WRITE, READ]), statuses=[*old, *new])
     text = "n1 still answered as the leader of term 4 while n2 led term 5"
-    assert said(deposed_leader, evidence) == (("reads-are-confirmed", text) if term == 4 else None)
+    assert output(deposed_leader, evidence) == (("reads-are-confirmed", text) if term == 4 else None)

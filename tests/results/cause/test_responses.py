@@ -28,7 +28,7 @@ RULES = (
 WRITE = done(100, 120, "write", 7, index=12)
 
 
-def told(evidence: Evidence) -> set[tuple[str, str]]:
+def reported(evidence: Evidence) -> set[tuple[str, str]]:
     found = [rule(operation, evidence) for rule in RULES for operation in evidence.all_operations]
     return {(why.rule, why.text) for why in found if why is not None}
 
@@ -45,39 +45,39 @@ def led(commit: int, applied: int) -> dict[str, Any]:
         (12, 12, None, ""),
     ],
 )
-def test_an_answer_before_the_commit(commit: int, applied: int, rule: str | None, did: str) -> None:
+def test_response_before_commit(commit: int, applied: int, rule: str | None, did: str) -> None:
     text = f"n1 {did} write 7 of r1, entry 12, though at 0.130 s it knew only {commit} to be committed"
-    assert told(story([WRITE], led(commit, applied))) == (set() if rule is None else {(rule, text)})
+    assert reported(story([WRITE], led(commit, applied))) == (set() if rule is None else {(rule, text)})
 
 
-def test_a_restart_between_says_nothing_about_the_commit() -> None:
+def test_commit_index_after_a_restart_is_no_evidence() -> None:
     again = {"n1": [was(0, "leader", 1, 9), was(130, "follower", 1, 0, 12, pid=2, event="start")]}
-    assert told(story([WRITE], again)) == set()
+    assert reported(story([WRITE], again)) == set()
 
 
 @pytest.mark.parametrize("seen", [9, 12])
 def test_a_follower_behind_its_client(seen: int) -> None:
     read = done(200, 210, "read", 6, node="n3", index=9, read="sequential", min_index=seen)
     text = "n3 answered a read from entry 9, though the client had asked for entry 12 or later"
-    assert told(story([read])) == ({("clients-never-go-back", text)} if seen == 12 else set())
+    assert reported(story([read])) == ({("clients-never-go-back", text)} if seen == 12 else set())
 
 
 def test_an_index_ahead_of_what_was_read() -> None:
     old, later = (done(begin, begin + 9, "read", value, index=12) for begin, value in ((121, 6), (140, 7)))
-    text = "n1 answered a read from the state before entry 12, write 7 of r1, and said that it had applied entry 12"
-    assert told(story([WRITE, old, later])) == {("reads-tell-their-index", text)}
-    assert told(story([WRITE, old])) == set(), "the state itself may be wrong"
+    text = "n1 answered a read from the state before entry 12, write 7 of r1, and reported that it had applied entry 12"
+    assert reported(story([WRITE, old, later])) == {("reads-tell-their-index", text)}
+    assert reported(story([WRITE, old])) == set(), "the state itself may be wrong"
 
 
 def test_a_request_that_took_effect_twice() -> None:
     sends = [done(at, at + 9, "send", 4, index=index, session="c-1") for at, index in ((10, 2), (30, 8))]
     read = done(50, 59, "read", [4, 4], index=9)
     once = "retries-take-effect-once"
-    assert told(story([*sends, read])) == {
+    assert reported(story([*sends, read])) == {
         (once, "request 4 of r1 was sent twice and took effect twice, as entries 2 and 8"),
         (once, "request 4 of r1 took effect as entry 2 and, sent again, as entry 8"),
     }
-    assert told(story([sends[0], done(50, 59, "read", [4], index=9)])) == set()
+    assert reported(story([sends[0], done(50, 59, "read", [4], index=9)])) == set()
 
 
 @pytest.mark.parametrize("hash_", ["aa", "bb"])
@@ -86,7 +86,9 @@ def test_two_commands_of_one_entry(hash_: str) -> None:
     other = done(130, 150, "write", 9, node="n2", index=12, key="r2")
     nodes = {"n1": [was(160, "follower", 2, 12, hash="aa")], "n2": [was(160, "follower", 2, 12, hash=hash_)]}
     text = "write 7 of r1 and write 9 of r2 were both acknowledged as entry 12, which can only be one of them"
-    assert told(story([WRITE, other], nodes)) == ({("answers-are-of-the-own-entry", text)} if hash_ == "aa" else set())
+    assert reported(story([WRITE, other], nodes)) == (
+        {("answers-are-of-the-own-entry", text)} if hash_ == "aa" else set()
+    )
 
 
 def test_a_refusal_without_an_entry() -> None:
@@ -95,13 +97,13 @@ def test_a_refusal_without_an_entry() -> None:
     text = (
         "compare-and-set 5→6 of r2 was answered without an entry of its own: entry 12, which it named, is write 7 of r1"
     )
-    assert told(story([WRITE, refused], nodes)) == {("the-log-decides", text)}
+    assert reported(story([WRITE, refused], nodes)) == {("the-log-decides", text)}
 
 
 @pytest.mark.parametrize("term", [1, 2])
-def test_a_comparison_that_did_not_wait_for_its_turn(term: int) -> None:
+def test_comparison_evaluated_out_of_log_order(term: int) -> None:
     """Under another leader, the first write may not have been in the log."""
     cas = done(200, 220, "cas", [3, 8], index=13)
     trace = {"n1": [was(0, "leader", 1, 9), was(190, "leader", term, 12), was(230, "leader", term, 13)]}
     text = "n1 let compare-and-set 3→8 of r1 match at entry 13, though write 7 of r1 had replaced that at entry 12"
-    assert told(story([WRITE, cas], trace)) == ({("the-log-decides", text)} if term == 1 else set())
+    assert reported(story([WRITE, cas], trace)) == ({("the-log-decides", text)} if term == 1 else set())
