@@ -144,7 +144,9 @@ def test_violation_text_cites_statement_and_source() -> None:
     for name, rule in INVARIANTS.items():
         assert name == name.lower()
         assert rule.text == rule.text.strip(" .")
-        assert rule.source.startswith(("Raft paper", "Ongaro's dissertation", "client protocol", "node protocol"))
+        assert rule.source.startswith(
+            ("Raft paper", "Ongaro's dissertation", "client protocol", "node protocol", "fault reference")
+        )
 
 
 # Votes
