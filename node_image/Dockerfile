@@ -13,13 +13,14 @@ RUN printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d \
  && export DEBIAN_FRONTEND=noninteractive \
  && apt-get -qq update \
  && apt-get -qq -o Dpkg::Use-Pty=0 install --no-install-recommends \
-        iproute2 iptables openssh-server procps python3 python3-msgpack python3-pyfuse3 python3-uvloop tcpdump > /dev/null \
+        busybox-static iproute2 iptables libfaketime openssh-server procps python3 python3-msgpack python3-pyfuse3 \
+        python3-uvloop tcpdump > /dev/null \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /etc/ssh/ssh_host_* \
  && mkdir -p /run/sshd /run/raftstorm /etc/raftstorm /var/log/raftstorm /var/lib/raftstorm /opt/raftstorm \
  && usermod --shell /bin/sh root
 
 COPY rootfs/ /
-RUN clock-self-test
+RUN mkdir -p /usr/local/lib/raftstorm && trim-faketime clocks /usr/local/lib/raftstorm/libfaketime.so.1 && clock-self-test
 
 COPY node_image/ /opt/raftstorm/node_image/
 RUN python3 -m compileall -q /opt/raftstorm/node_image

@@ -6,15 +6,14 @@ downloaded.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import platform
 import shlex
 import shutil
 import socket
-import subprocess
 import sys
-import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
@@ -38,9 +37,8 @@ from raftstorm.harness.cluster.docker.image.bootstrap import check_machine
 from raftstorm.harness.cluster.docker.limits import unsupported_reason
 from raftstorm.harness.cluster.docker.podman import name_and_version
 from raftstorm.harness.cluster.docker.published_ports import check_publishing
-from raftstorm.harness.cluster.faketime import faketime_library, faketime_path
 from raftstorm.harness.cluster.local import run_directories
-from raftstorm.harness.cluster.local.cluster import check_platform
+from raftstorm.harness.cluster.local.cluster import check_clock_skew, check_platform
 from raftstorm.harness.cluster.owner import owner
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.node.layout import IMAGE
@@ -56,7 +54,6 @@ _ENGINE_DISK_GB: Final = 2.0
 _RESULTS_DISK_GB: Final = 0.5
 _MEMORY_GB: Final = 1.0
 _CPUS: Final = 2
-_CLOCK_S: Final = 10.0
 _NO_IMAGE: Final = "not tried: there is no node image yet"
 
 
@@ -82,7 +79,7 @@ def can_run(rows: Sequence[Row]) -> bool:
 
 
 def _rows(results: Path) -> list[Row]:
-    rows = [_python(), _system(), _faketime(), _ports(), _results_folder(results), _disk("disk for results", results)]
+    rows = [_python(), _system(), _ports(), _results_folder(results), _disk("disk for results", results)]
     rows += [replace(row, place="local") for row in (_processes(), _local_leftovers())]
     try:
         client = connect()
@@ -127,14 +124,6 @@ def _system() -> Row:
     )
 
 
-def _faketime() -> Row:
-    try:
-        found = f"{len(faketime_library()) >> 10} KiB"
-    except CannotRun as error:
-        return Row(item="libfaketime", ok=False, found="not installed", hint=str(error))
-    return Row(item="libfaketime", ok=True, found=found)
-
-
 def _ports() -> Row:
     item, hint = "free ports on 127.0.0.1", "too many connections are open on this machine, or loopback is down"
     try:
@@ -147,29 +136,15 @@ def _ports() -> Row:
 
 
 def _processes() -> Row:
-    """Check that libfaketime shifts a process's wall clock but not its monotonic clock."""
-    item, hint = (
-        "local processes",
-        "local processes need Linux with /proc, and libfaketime; use --cluster docker instead",
-    )
-    clocks = "import time; print(time.time(), time.monotonic())"
+    """Check that both methods of clock skew work for local processes."""
+    item = "local processes"
     try:
         check_platform()
-        variables = {"LD_PRELOAD": str(faketime_path()), "FAKETIME": "+3600", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-        result = subprocess.run(
-            [sys.executable, "-S", "-E", "-c", clocks],
-            env={**os.environ, **variables},
-            capture_output=True,
-            text=True,
-            timeout=_CLOCK_S,
-            check=True,
-        )
-        wall, monotonic = (float(word) for word in result.stdout.split())
-    except (RaftstormError, OSError, ValueError, subprocess.SubprocessError) as error:
+        asyncio.run(check_clock_skew())
+    except RaftstormError as error:
+        hint = "local processes need Linux with /proc, ptrace and libfaketime; use --cluster docker instead"
         return Row(item=item, ok=False, found=str(error), hint=hint)
-    ahead, apart = wall - time.time(), monotonic - time.monotonic()
-    found = f"a process's clock was set ahead by {ahead:.0f} s, its monotonic clock by {abs(apart):.0f} s"
-    return Row(item=item, ok=abs(ahead - 3600) < _CLOCK_S and abs(apart) < _CLOCK_S, found=found, hint=hint)
+    return Row(item=item, ok=True, found="their clocks can be skewed, with libfaketime and with a private vDSO")
 
 
 def _local_leftovers() -> Row:

@@ -8,11 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 CLIENT_PORT: Final = 8000
 PEER_PORT: Final = 7000
 """The default peer port of nodes that have their own IP address."""
+
+ClockSkew = Literal["libfaketime", "vdso"]
+"""The methods of skewing a server's wall clock (docs/internals/how-faults-work.md)."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,6 +39,8 @@ class Layout:
     peer_port: int = PEER_PORT
     clock_rate: float = 1.0
     """How many seconds the server's monotonic clock counts in a true second (harness/run/config/clock_drift.py)."""
+    clock_skew: ClockSkew | None = "libfaketime"
+    """None if the run has no clock faults, in which case servers start without any help."""
     ports: Mapping[int, int] = field(default_factory=dict, hash=False)
     """Maps the system's standard port numbers to the ports that the server must listen on."""
 
@@ -47,6 +52,18 @@ class Layout:
     def clock_file(self) -> str:
         """The file from which the server's libfaketime reads its offset. node-start creates it if it is missing."""
         return f"{self.state}/faketime"
+
+    @property
+    def clock_directory(self) -> str:
+        """The directory of the clock launcher (harness/on_nodes/clock) and its control files."""
+        return f"{self.code}/.clock"
+
+    @property
+    def clock_launcher(self) -> str:
+        return f"{self.clock_directory}/launcher.pyz"
+
+    def clock_command(self, action: str, *arguments: str) -> list[str]:
+        return [self.python, "-S", "-E", self.clock_launcher, action, self.clock_directory, *arguments]
 
     @property
     def folders(self) -> tuple[str, ...]:
@@ -61,7 +78,7 @@ IMAGE: Final = Layout()
 def under(prefix: str, **others: Any) -> Layout:
     """Return a layout with all directories under `prefix`. `others` overrides individual fields."""
     folders = {name: f"{prefix}/{name}" for name in ("config", "data", "logs", "state", "code", "tools")}
-    return Layout(**{**folders, "faketime": f"{prefix}/tools/libfaketime.so.1", **others})
+    return Layout(**{**folders, "faketime": f"{prefix}/code/libfaketime.so.1", **others})
 
 
 @dataclass(frozen=True)

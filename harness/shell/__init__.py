@@ -24,7 +24,7 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_
     return Capabilities(
         network=ShellNetwork(world, nodes, PacketFilter(allow_replies=traits(system).sends_as_dialled)),
         processes=processes,
-        clocks=ShellClocks(world, nodes, system),
+        clocks=ShellClocks(world, nodes, system) if all(node.layout.clock_skew for node in nodes) else None,
         packets=ShellPackets(world, nodes),
         membership=membership,
         replacements=(

@@ -16,7 +16,8 @@ _POLL_S: Final = 0.02
 
 def state_command(pid: int) -> str:
     """Return a command that prints a process's state letter (R, S, T, ...), or nothing if it is gone."""
-    return f"sed -n 's/^State:[[:space:]]*\\(.\\).*/\\1/p' /proc/{pid}/status 2>/dev/null"
+    # A paused entrypoint script is in state t, because the clock launcher traces it.
+    return f"sed -n 'y/t/T/; s/^STaTe:[[:space:]]*\\(.\\).*/\\1/p' /proc/{pid}/status 2>/dev/null"
 
 
 async def process_state(node: Node, pid: int) -> str:

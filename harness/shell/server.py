@@ -26,7 +26,9 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
     `--server` executable comes first on PATH. Raises ServerEnded if the server exits immediately, or ControlError.
     """
     layout = node.layout
-    variables = [f"{name}={value}" for name, value in {**_clock(layout), **(environment or {})}.items()]
+    if layout.clock_skew == "vdso":
+        command = layout.clock_command("launch", *command)
+    variables = [f"{name}={value}" for name, value in {**_faketime(layout), **(environment or {})}.items()]
     start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port), *variables, *command]
     line = f'cd {shlex.quote(layout.code)} && PATH="$PWD/{PROGRAMS}:$PATH" sh {shlex.join(start)}'
     started = await node.control.run(line, timeout_s=START_TIMEOUT_S)
@@ -35,8 +37,10 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
     return int(started.stdout)
 
 
-def _clock(layout: Layout) -> dict[str, str]:
+def _faketime(layout: Layout) -> dict[str, str]:
     """Return libfaketime's settings. A drift rate is fixed at startup, because changing it would be a jump."""
+    if layout.clock_skew != "libfaketime":
+        return {}
     if layout.clock_rate != 1:
         return {"LD_PRELOAD": layout.faketime, "FAKETIME": f"+0 x{layout.clock_rate:.6f}"}
     return {
@@ -44,6 +48,7 @@ def _clock(layout: Layout) -> dict[str, str]:
         "FAKETIME_TIMESTAMP_FILE": layout.clock_file,
         "FAKETIME_NO_CACHE": "1",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # otherwise monotonic waits return at once, and threads spin
     }
 
 

@@ -27,15 +27,15 @@ def test_without_an_engine_it_is_said_and_the_rest_is_still_examined(
 
 
 def test_what_is_missing_has_a_hint(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    def library() -> bytes:
-        raise CannotRun("The Python package libfaketime is not installed.")
+    async def check_clock_skew() -> None:
+        raise CannotRun("Clock skew cannot work here.")
 
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
-    monkeypatch.setattr(doctor, "faketime_library", library)
+    monkeypatch.setattr(doctor, "check_clock_skew", check_clock_skew)
     monkeypatch.setattr(doctor, "_RESULTS_DISK_GB", 1e9)
     (tmp_path / "file").write_text("")
     rows = found(tmp_path / "file" / "runs")
-    assert {name for name, row in rows.items() if not row.ok} == {"Docker engine", "libfaketime", "results folder"}
+    assert {name for name, row in rows.items() if not row.ok} == {"Docker engine", "local processes", "results folder"}
     assert all(row.hint for row in rows.values() if not row.ok)
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.cluster.faketime import faketime_path
+from raftstorm.harness.cluster.faketime import packaged_library
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Node
 from raftstorm.harness.node.layout import Layout
@@ -24,7 +24,8 @@ from raftstorm.harness.system import Status
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
 
-linux = pytest.mark.skipif(platform.system() != "Linux", reason="libfaketime is preloaded")
+LIBRARY = packaged_library(platform.machine())
+linux = pytest.mark.skipif(LIBRARY is None, reason="the libfaketime package supports only Linux on x86-64")
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 CLOCKS = """
@@ -108,7 +109,7 @@ def test_a_wrong_rate_is_reported() -> None:
 
 
 def python(source: str, *arguments: str, **clock: str) -> subprocess.Popen[str]:
-    environment = {**os.environ, "LD_PRELOAD": str(faketime_path()), **clock}
+    environment = {**os.environ, "LD_PRELOAD": str(LIBRARY), **clock}
     command = [sys.executable, "-c", source, *arguments]
     return subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

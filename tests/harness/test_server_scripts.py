@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.node.bundle import shipped_source
 
 TOOLS = shipped_source() / "bin"
@@ -79,29 +78,6 @@ def test_a_server_is_started_once_found_and_started_again(state: Path) -> None:
     assert again.returncode == 0
     assert again.stdout != first.stdout
     assert (state / "faketime").read_text() == "+5\n"
-
-
-def test_killed_server_leaves_no_libfaketime_files(state: Path) -> None:
-    port = free_port()
-    (state / "faketime").write_text("+500\n")
-    variables = [
-        f"LD_PRELOAD={faketime_path()}",
-        f"FAKETIME_TIMESTAMP_FILE={state}/faketime",
-        "FAKETIME_NO_CACHE=1",
-        "FAKETIME_DONT_FAKE_MONOTONIC=1",
-    ]
-    tells = "import time\nlistening.accept()\nprint(time.time(), flush=True)\nsignal.pause()"
-    source = LISTENS.format(port=port).replace("signal.pause()", tells)
-    server = start(state, source, port, *variables).stdout.strip()
-    names = [name for name in os.listdir("/dev/shm") if name.endswith(f"_{server}")]
-    assert names == []
-    (state / "new").write_text("-500\n")
-    (state / "new").replace(state / "faketime")
-    with socket.create_connection(("127.0.0.1", port)):
-        wait(lambda: len((state / "log").read_text().split()) == 2, "the server tells its time")
-    said = (state / "log").read_text().split()
-    assert -560 < float(said[1]) - time.time() < -440, "what has lost its names still works"
-    os.kill(int(server), signal.SIGKILL)
 
 
 def test_early_exit_reports_the_log(state: Path) -> None:

@@ -22,6 +22,7 @@ from docker.types import Mount
 
 from raftstorm.harness.cluster.awaiting import gather_all, in_thread
 from raftstorm.harness.cluster.cleanup import remove_run
+from raftstorm.harness.cluster.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.engine import (
     KEEP_LABEL,
@@ -94,7 +95,9 @@ class DockerCluster(Cluster):
         faulty_disks: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
+        clocks: ClockSetup = DEFAULT_CLOCKS,
     ) -> None:
+        self._clocks = clocks
         self._name = name
         self._node_names = tuple(node_names)
         self._image = image
@@ -173,6 +176,7 @@ class DockerCluster(Cluster):
         await gather_all([self._connect(node) for node in self._nodes])
         if self._faulty_disks:
             await gather_all([wait_for_disk(node) for node in self._nodes])
+        self._nodes = await self._clocks.install(self._nodes)
 
     async def _connect(self, node: Node) -> None:
         """Wait until the node's sshd responds or its container exits."""

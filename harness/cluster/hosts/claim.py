@@ -119,6 +119,5 @@ _ACTIONS: Final = {
     "held": "read the host's claim",
     "make": "create the run directory",
     "ports": "check the ports",
-    "clock": "test libfaketime",
     "release": "remove the run's resources",
 }

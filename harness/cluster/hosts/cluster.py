@@ -15,6 +15,7 @@ from hashlib import sha256
 from typing import Final
 
 from raftstorm.harness.cluster.awaiting import gather_all, uninterruptible
+from raftstorm.harness.cluster.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker.image.context import host_archive
 from raftstorm.harness.cluster.hosts import claim as claims
@@ -84,7 +85,9 @@ class HostsCluster(Cluster):
         keep: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
+        clocks: ClockSetup = DEFAULT_CLOCKS,
     ) -> None:
+        self._clocks = clocks
         self._ports = ports
         self._name = name
         self._inventory = inventory
@@ -191,7 +194,7 @@ class HostsCluster(Cluster):
         await gather_all([_check_client_port(state, node) for state, node in zip(self._states, nodes, strict=True)])
         await gather_all([_check_peer_ports(node, nodes) for node in nodes])
         routes = self._routes(nodes)
-        self._nodes = tuple(replace(node, routes=routes) for node in nodes)
+        self._nodes = await uninterruptible(self._clocks.install([replace(node, routes=routes) for node in nodes]))
         if "packets" in self._needs:
             await uninterruptible(gather_all([self._check_queues(state) for state in self._states]))
 
@@ -301,9 +304,6 @@ async def _install(state: _HostState, node: Node) -> None:
     folders = shlex.join(layout.folders)
     unpack = f"mkdir -p {folders} && tar -x -f {_ARCHIVE} && rm {_ARCHIVE} && python3 -m compileall -q code"
     await run_checked(node, "unpack the node", f"cd {folder} && {unpack}")
-    error = await run_helper(state.control, "clock", layout.faketime, layout.state)
-    if error is not None:
-        raise CannotRun(f"{state.label} cannot run servers under libfaketime: {error}.")
 
 
 def _claim_of(state: _HostState) -> Claim:

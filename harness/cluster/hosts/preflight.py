@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from raftstorm.harness.cluster.faketime import faketime_machine
 from raftstorm.harness.cluster.hosts.inventory import FOLDER, Host
 from raftstorm.harness.cluster.prerequisites import check_script, describe_missing
 from raftstorm.harness.control.ssh import SshControl
@@ -110,11 +109,6 @@ def _problems(facts: HostFacts, host: Host) -> list[str]:
     problems = []
     if facts.kernel != "Linux":
         problems.append(f"it runs {facts.kernel}, and faults need Linux")
-    if facts.machine != faketime_machine():
-        problems.append(
-            f"it is a {facts.machine}, and the libfaketime of this installation is for {faketime_machine()}: run "
-            "raftstorm on a machine of the same architecture"
-        )
     if host.as_root and facts.uid != 0:
         problems.append(f"{_effective_user(host)} is not root there (uid {facts.uid})")
     if facts.python < PYTHON:

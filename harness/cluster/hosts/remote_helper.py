@@ -7,7 +7,6 @@ one-line error with exit code 1.
     held BASE              prints the existing claim, or null
     make FOLDER USER       creates a directory owned by the user
     ports PORT...          prints the ports that are in use
-    clock LIBRARY FOLDER   tests libfaketime; prints an error, or null
     release BASE CLAIM     removes and prints the claim's resources
 
 A claim is JSON: `folder` is the run's directory, `chains` the prefix of its iptables chains, and `packets` whether the
@@ -41,8 +40,6 @@ INTERFACES = "/sys/class/net"
 ATTEMPTS = 20
 KILL_TIMEOUT_S = 5.0
 POLL_INTERVAL_S = 0.005
-OFFSET_S = 500.0
-SLACK_S = 5.0
 
 
 def claim(base: str, text: str) -> str | None:
@@ -97,33 +94,6 @@ def port_in_use(port: int) -> bool:
         return False
 
 
-def clock(library: str, folder: str) -> str | None:
-    """Test that libfaketime shifts only the wall clock. Return an error message, or None."""
-    path = f"{folder}/self-test"
-    with open(path, "w") as file:
-        file.write(f"{OFFSET_S:+g}\n")
-    environment = {
-        "PATH": os.environ.get("PATH", ""),
-        "LD_PRELOAD": library,
-        "FAKETIME_TIMESTAMP_FILE": path,
-        "FAKETIME_NO_CACHE": "1",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    }
-    code = "import time; print(time.time(), time.monotonic())"
-    command = [sys.executable, "-S", "-E", "-c", code]
-    wall, monotonic = time.time(), time.monotonic()
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=20)
-    os.unlink(path)
-    if result.returncode != 0 or result.stderr.strip():
-        return (result.stderr.strip().splitlines() or [f"exit code {result.returncode}"])[-1]
-    read = [float(word) for word in result.stdout.split()]
-    for name, before, offset_s in (("wall", wall, OFFSET_S), ("monotonic", monotonic, 0.0)):
-        off_s = read[name == "monotonic"] - before
-        if not offset_s <= off_s <= offset_s + SLACK_S:
-            return f"the {name} clock is off by {off_s:+.3f} s, not by {offset_s:+g} s"
-    return None
-
-
 def release(base: str, text: str) -> dict[str, list[str]]:
     """Remove a claim's resources. The claim goes last, so that an interrupted cleanup can be repeated."""
     record = json.loads(text)
@@ -156,8 +126,6 @@ def kill_run(folder: str) -> list[str]:
         if time.monotonic() > deadline:
             raise OSError(f"the processes {', '.join(map(str, found))} survive SIGKILL")
         killed |= set(kill_and_wait(found, tag, deadline))
-    for pid in killed:
-        remove_faketime_files(pid)
     return [str(pid) for pid in sorted(killed)]
 
 
@@ -229,13 +197,6 @@ def has_threads(pid: int) -> bool:
         return False
 
 
-def remove_faketime_files(pid: int) -> None:
-    """Removes the files that libfaketime leaves behind if a process is killed before node-start removes them."""
-    for path in (f"/dev/shm/faketime_shm_{pid}", f"/dev/shm/sem.faketime_sem_{pid}"):
-        with suppress(OSError):
-            os.unlink(path)
-
-
 def tagged_pids(tag: bytes) -> list[int]:
     """Return the other processes that have the run's tag in their environment."""
     pids = (int(name) for name in os.listdir("/proc") if name.isdecimal())
@@ -296,7 +257,6 @@ COMMANDS: dict[str, Callable[..., object]] = {
     "held": held,
     "make": make,
     "ports": ports,
-    "clock": clock,
     "release": release,
 }
 

@@ -10,11 +10,12 @@ import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from tempfile import TemporaryDirectory
+from typing import Final, get_args
 
 from raftstorm.harness.cluster.awaiting import gather_all
+from raftstorm.harness.cluster.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.cluster import Cluster
-from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.cluster.local import faulty_disk, run_directories
 from raftstorm.harness.cluster.local.disks import LocalDisks
 from raftstorm.harness.cluster.local.network import RelayBarrier, RelayBypassDetector
@@ -31,7 +32,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.bundle import shipped_source
 from raftstorm.harness.node.capabilities import Capabilities
-from raftstorm.harness.node.layout import NO_PORTS, DeclaredPorts, Layout, under
+from raftstorm.harness.node.layout import NO_PORTS, ClockSkew, DeclaredPorts, Layout, under
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.network import ShellNetwork
 from raftstorm.harness.shell.server import PID_FILE
@@ -58,7 +59,9 @@ class LocalCluster(Cluster):
         faulty_disks: bool = False,
         clock_rates: Mapping[str, float] | None = None,
         ports: DeclaredPorts = NO_PORTS,
+        clocks: ClockSetup = DEFAULT_CLOCKS,
     ) -> None:
+        self._clocks = clocks
         self._declared = ports
         self._name = name
         self._node_names = tuple(node_names)
@@ -160,6 +163,7 @@ class LocalCluster(Cluster):
             )
             for (name, layout), control in zip(layouts.items(), controls, strict=True)
         )
+        self._nodes = await self._clocks.install(self._nodes)
 
     def _routes(self, layouts: Mapping[str, Layout], relay_ports: Mapping[int, int]) -> dict[Address, Address]:
         """Route clients straight to the servers, even if a server advertises a peer's relay port to them."""
@@ -191,7 +195,6 @@ class LocalCluster(Cluster):
             str(folder / name),
             tools=str(source / "bin"),
             python=sys.executable,
-            faketime=str(faketime_path()),
             listen=HOST,
             client_port=self._ports.reserve(),
             peer_port=self._ports.reserve(),
@@ -204,7 +207,6 @@ def check_platform() -> None:
     """Raise CannotRun if this platform cannot run the local backend."""
     if platform.system() != "Linux" or not Path("/proc/self/environ").exists():
         raise CannotRun("The local backend needs Linux with /proc: use --cluster docker.")
-    faketime_path()
 
 
 async def check_prerequisites(prerequisites: Mapping[str, str]) -> None:
@@ -213,6 +215,21 @@ async def check_prerequisites(prerequisites: Mapping[str, str]) -> None:
     result = await LocalControl("here", {}).run(f"{nodes_python}\n{check_script(prerequisites)}")
     if lacks := describe_missing(prerequisites, result.stdout):
         raise CannotRun(f"This machine cannot run a node: {lacks}.")
+
+
+async def check_clock_skew() -> None:
+    """Raise CannotRun unless every method of clock skew passes its test on this machine."""
+    with TemporaryDirectory(prefix="raftstorm-clock-") as directory:
+        layout = under(
+            directory,
+            code=directory,
+            faketime=f"{directory}/faketime.so",
+            tools=str(shipped_source() / "bin"),
+            python=sys.executable,
+        )
+        node = Node("this machine", HOST, 0, "", LocalControl("this machine", {}), layout)
+        for method in get_args(ClockSkew):
+            await ClockSetup(method).install([node])
 
 
 def _make_folders(layouts: Sequence[Layout], source: Path) -> None:

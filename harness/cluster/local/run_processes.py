@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftstorm.harness.cluster.hosts.remote_helper import kill_and_wait, remove_faketime_files
+from raftstorm.harness.cluster.hosts.remote_helper import kill_and_wait
 
 RUN: Final = "RAFTSTORM_RUN"
 """The variable that holds the run directory."""
@@ -54,6 +54,4 @@ def kill_all(folder: str) -> list[int]:
         if time.monotonic() > deadline:
             raise TimeoutError(f"processes {found} did not exit")
         killed += [pid for pid in kill_and_wait(found, tag, deadline) if pid not in killed]
-    for pid in killed:
-        remove_faketime_files(pid)
     return killed

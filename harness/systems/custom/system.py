@@ -24,7 +24,6 @@ class ClientSystem(BaseSystem):
     """Wraps a `Client` class. To run without a compose file, subclass this and implement `install` and `start`."""
 
     starts_within_s = 60.0
-    lacks: Mapping[str, str] = {"clocks": "its client does not report the server's time"}
 
     def __init__(self, client: type[Any]) -> None:
         operations.validate(client)

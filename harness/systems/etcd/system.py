@@ -1,8 +1,4 @@
-"""Install, start and inspect etcd.
-
-Clock faults are unsupported. Go reads the time without libc, so libfaketime has no effect, and etcd reports its time
-only in whole seconds (the HTTP Date header), which could not verify them.
-"""
+"""Install, start and inspect etcd."""
 
 from __future__ import annotations
 
@@ -39,7 +35,6 @@ class EtcdSystem(BaseSystem):
     client_ports: Sequence[int] = (2379,)
     peer_ports: Sequence[int] = (2380,)
     lacks: Mapping[str, str] = {
-        "clocks": "etcd is a Go program and asks the kernel for the time, so libfaketime does not reach it",
         "disks": "etcd panics when a disk fails, which cannot be told apart from a crash caused by a bug",
     }
 

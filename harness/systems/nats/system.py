@@ -86,9 +86,6 @@ class NatsSystem(BaseSystem):
     peer_ports: Sequence[int] = (6222,)
     needs_install: Final = True
     workloads: Sequence[str] = ("stream",)
-    lacks: Mapping[str, str] = {
-        "clocks": "NATS is a Go program and asks the kernel for the time, so libfaketime does not reach it",
-    }
 
     def __init__(self, name: str, sync_interval: str | None = None) -> None:
         self.name = name

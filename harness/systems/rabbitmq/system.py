@@ -112,7 +112,6 @@ def environment(node: Node) -> dict[str, str]:
         "RABBITMQ_ERLANG_COOKIE": COOKIE,
         "RABBITMQ_DIST_PORT": str(layout.peer_port),
         "RUNNING_UNDER_SYSTEMD": "true",  # makes the start script exec the server instead of waiting for it
-        "LD_PRELOAD": "",  # libfaketime only slows the server down, since clock faults are unsupported
     }
 
 

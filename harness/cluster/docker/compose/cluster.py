@@ -8,8 +8,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from raftstorm.harness.cluster.awaiting import gather_all
+from docker.types import Mount
+
+from raftstorm.harness.cluster.awaiting import gather_all, in_thread
+from raftstorm.harness.cluster.clock_setup import NO_CLOCKS, ClockSetup
 from raftstorm.harness.cluster.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
+from raftstorm.harness.cluster.docker.compose import launcher
 from raftstorm.harness.cluster.docker.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.cluster.docker.compose.images import Image
 from raftstorm.harness.cluster.docker.compose.project import Project
@@ -18,7 +22,7 @@ from raftstorm.harness.cluster.docker.compose.startup import READY_TIMEOUT_S, St
 from raftstorm.harness.cluster.docker.compose.volumes import COPY_TO_DISK, SYNC_DISK, Volumes
 from raftstorm.harness.cluster.docker.shared_mounts import create_shared_mount
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.node import Address
+from raftstorm.harness.node import Address, Node
 from raftstorm.harness.node.capabilities import Capabilities
 from raftstorm.harness.node.layout import IMAGE, DeclaredPorts
 from raftstorm.harness.shell.server import run_checked
@@ -48,9 +52,12 @@ class ComposeCluster(DockerCluster):
         keep: bool = False,
         faulty_disks: bool = False,
         notify: Callable[[str], object] = lambda message: None,
+        clocks: ClockSetup = NO_CLOCKS,
     ) -> None:
         ports = DeclaredPorts(traits.client_ports, traits.peer_ports)
-        super().__init__(name, project.nodes, image=image, keep=keep, faulty_disks=faulty_disks, ports=ports)
+        super().__init__(
+            name, project.nodes, image=image, keep=keep, faulty_disks=faulty_disks, ports=ports, clocks=clocks
+        )
         self._project = project
         self._images = service_images
         self._traits = traits
@@ -78,6 +85,7 @@ class ComposeCluster(DockerCluster):
     async def _up(self) -> None:
         self._describe()
         await super()._up()
+        await self._prepare_launcher()
         self._containers = {
             name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
             for name, service in self._project.services.items()
@@ -88,12 +96,34 @@ class ComposeCluster(DockerCluster):
                 [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
             )
         await gather_all([self._create(name) for name in self._containers])
-        nodes = {node.name: replace(node, server=ContainerServer(self._containers[node.name])) for node in self.nodes}
+        nodes = {node.name: replace(node, server=self._server(node)) for node in self.nodes}
         await Startup(self._containers, nodes, max(READY_TIMEOUT_S, self._traits.starts_within_s)).run()
         for name in self._project.supporting:
             self._add_routes(await self._containers[name].inspect(), self._aliases(name))
         self._routes.update(dict(self._host_port_routes()))
         self._nodes = tuple(nodes.values())
+
+    async def _prepare_launcher(self) -> None:
+        if not self._skewed:
+            return
+        holder = await in_thread(lambda: self.client.images.get(self._image).attrs)
+        if reason := launcher.why_unsupported({name: self._images[name] for name in self._project.nodes}, holder):
+            self._nodes = await self._clocks.unavailable(reason).install(self._nodes)
+        else:
+            await gather_all(
+                [run_checked(node, "prepare clock skew", launcher.COPY_PLACEHOLDER) for node in self.nodes]
+            )
+
+    @property
+    def _skewed(self) -> bool:
+        return all(node.layout.clock_skew for node in self.nodes)
+
+    def _clock_volume(self, name: str) -> Mount:
+        return launcher.shared_volume(self._resource_name(f"{name}-clock"), self._labels)
+
+    def _server(self, node: Node) -> ContainerServer:
+        command = container_spec(self._project.services[node.name], self._images[node.name], ()).argv
+        return ContainerServer(self._containers[node.name], command if self._skewed else None)
 
     def _describe(self) -> None:
         project = self._project
@@ -106,18 +136,18 @@ class ComposeCluster(DockerCluster):
 
     def _node_spec(self, name: str) -> NodeSpec:
         service, port = self._project.services[name], self._main_ports[name]
-        mounts = []
+        mounts = [self._clock_volume(name)] if self._clocks.method else []
         if self._faulty_disks:
             volume = self._resource_name(f"{name}-disk")
             disk = create_shared_mount(self.client, volume, IMAGE.data, self._labels, self._image)
-            mounts = [disk, *self._volumes.move_to_disk(name, disk["Source"])]
+            mounts += [disk, *self._volumes.move_to_disk(name, disk["Source"])]
         return NodeSpec(
             hostname=service.hostname,
             aliases=self._aliases(name),
             layout=replace(IMAGE, client_port=port, peer_port=next(iter(self._ports.peer), port)),
             client_ports=self._client_ports(name),
             mounts=mounts,
-            capabilities=_HOLDER_CAPABILITIES,
+            capabilities=(*_HOLDER_CAPABILITIES, *(["SYS_PTRACE"] if self._clocks.method else [])),
             host_options=service.network_options,
         )
 
@@ -128,6 +158,9 @@ class ComposeCluster(DockerCluster):
         if name in self._project.nodes:
             holder = f"container:{self._resource_name(name)}"
             spec.host_options |= {"network_mode": holder, "pid_mode": holder, "init": False}
+            if self._skewed:
+                spec.argv = list(launcher.PLACEHOLDER_COMMAND)
+                spec.mounts.append(self._clock_volume(name))
             return spec
         if service.restarts:  # not "always", which would revive a leftover whenever the engine starts
             spec.host_options["restart_policy"] = {"Name": "on-failure"}

@@ -55,7 +55,6 @@ class Project:
     def unsupported_capabilities(self, data_directory: str | None) -> dict[str, str]:
         """Return the reason for each field of `Capabilities` that this project cannot offer."""
         reasons = {
-            "clocks": "clock skew is not injected into unmodified images",
             "limits": "resource limits cannot be verified from outside the service's container",
             **dict.fromkeys(("membership", "replacements"), "the compose file fixes each node's configuration"),
         }

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Sequence
 from typing import Final
 
+from raftstorm.harness.cluster.docker.compose import launcher
 from raftstorm.harness.cluster.docker.compose.container import POLL_INTERVAL_S, ServiceContainer
 from raftstorm.harness.errors import CannotRun, ControlError, ServerEnded
 from raftstorm.harness.node import Node
@@ -28,12 +30,16 @@ done | sort -n -k2 | head -n 1 | tee {IMAGE.state}/{PID_FILE}"""
 
 
 class ContainerServer:
-    """A `ManagedServer` that runs in a service's container."""
+    """A `ManagedServer` that runs in a service's container.
+
+    With `skewed_command`, the container starts a placeholder, which the clock launcher replaces with that command.
+    """
 
     list_pids = _LIST_PIDS
 
-    def __init__(self, container: ServiceContainer) -> None:
+    def __init__(self, container: ServiceContainer, skewed_command: Sequence[str] | None = None) -> None:
         self._container = container
+        self._skewed_command = skewed_command
 
     async def start(self, node: Node) -> int:
         if (pid := await server_pid(node)) is not None:
@@ -47,6 +53,8 @@ class ContainerServer:
         if not recorded:
             await self._wait_exited()
             raise ServerEnded(node.name, await self.log_tail())
+        if self._skewed_command is not None:
+            await launcher.replace_placeholder(node, int(recorded[0]), self._skewed_command)
         return int(recorded[0])
 
     async def log_tail(self) -> str:

@@ -1,4 +1,4 @@
-"""What goes into the node image: the Dockerfile, the scripts, libfaketime, and the node's sources.
+"""What goes into the node image: the Dockerfile, the scripts and the node's sources.
 
 The name of the image is a hash of exactly these bytes, so the same content is never built twice, and any change leads
 to a new image.
@@ -12,7 +12,6 @@ from functools import cache
 from hashlib import sha256
 from typing import Final
 
-from raftstorm.harness.cluster.faketime import LIBRARY, faketime_library
 from raftstorm.harness.node.bundle import node_files, pack, shipped_source
 
 _SCRIPTS: Final = "rootfs/usr/local/bin/"
@@ -43,8 +42,7 @@ def build_context() -> BuildContext:
     scripts = {f"{_SCRIPTS}{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
     sources = {f"node_image/{path}": content for path, content in node_files(root).items()}
     dockerfile = (root / "Dockerfile").read_bytes()
-    library = {f"rootfs/usr/local/lib/raftstorm/{LIBRARY}": faketime_library()}
-    return BuildContext({"Dockerfile": dockerfile, **library, **scripts, **sources})
+    return BuildContext({"Dockerfile": dockerfile, **scripts, **sources})
 
 
 def variant_context(packages: Sequence[str]) -> BuildContext:
@@ -63,8 +61,8 @@ RUN export DEBIAN_FRONTEND=noninteractive \\
 
 @cache
 def host_archive() -> bytes:
-    """Return a tar archive of the scripts, sources and libraries that an SSH host needs. Raises CannotRun."""
+    """Return a tar archive of the scripts and sources that an SSH host needs. Raises CannotRun."""
     root = shipped_source()
     scripts = {f"tools/{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
     sources = {f"code/node_image/{path}": content for path, content in node_files(root).items()}
-    return pack({**scripts, **sources, f"tools/{LIBRARY}": faketime_library()}, executable="tools/")
+    return pack({**scripts, **sources}, executable="tools/")

@@ -6,7 +6,6 @@ import asyncio
 
 import pytest
 
-from raftstorm.harness.cluster.faketime import faketime_machine
 from raftstorm.harness.cluster.hosts.inventory import Host
 from raftstorm.harness.cluster.hosts.preflight import ROOT_BASE, base_directory, check, query_host
 from raftstorm.harness.control.keys import generate
@@ -47,7 +46,7 @@ class Says:
 
 
 def printed(tools: list[str] = TOOLS, **others: str) -> str:
-    facts = {"machine": faketime_machine(), "kernel": "Linux", "uid": "0", "home": "/root", "python": "3.11", **others}
+    facts = {"machine": "x86_64", "kernel": "Linux", "uid": "0", "home": "/root", "python": "3.11", **others}
     return "\n".join(
         [*(f"{name}={value}" for name, value in facts.items() if value), *(f"has={tool}" for tool in tools)]
     )
@@ -75,7 +74,6 @@ def test_complete_host_passes() -> None:
         (printed(python="3.9"), host(), "it needs python3 3.11 or newer, and has 3.9."),
         (printed(python=""), host(), "it needs python3 3.11 or newer, and has none."),
         (printed(kernel="Darwin"), host(), "it runs Darwin, and faults need Linux."),
-        (printed(machine="riscv64"), host(), "it is a riscv64, and the libfaketime of this installation is for"),
         (printed(uid="1000"), host("ann", "sudo"), "root by sudo of ann is not root there (uid 1000)."),
         (printed(python="3.9", uid="7"), host(), "root is not root there (uid 7); it needs python3 3.11 or newer"),
         (printed(uid="1000", home="/home/an n"), host("ann"), "set a 'folder' in the inventory."),

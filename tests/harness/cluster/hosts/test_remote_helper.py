@@ -16,7 +16,6 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.cluster.faketime import faketime_path
 from raftstorm.harness.cluster.hosts import remote_helper
 from raftstorm.harness.node.layout import under
 
@@ -231,13 +230,6 @@ def test_ports() -> None:
         number = taken.getsockname()[1]
         assert remote_helper.ports(str(number)) == [number]
     assert remote_helper.ports(str(number)) == []
-
-
-def test_libfaketime_self_test(tmp_path: Path) -> None:
-    assert remote_helper.clock(str(faketime_path()), str(tmp_path)) is None
-    assert "the wall clock is off by" in str(remote_helper.clock("", str(tmp_path)))
-    assert "cannot be preloaded" in str(remote_helper.clock("/nowhere.so", str(tmp_path)))
-    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ class DictionaryClient(Client):
 class Dictionary(ClientSystem):
     async def start(self, node):
         command = [node.layout.python, "-c", SERVER, str(node.layout.client_port)]
-        return await start_server(node, command, environment={"LD_PRELOAD": ""})  # libfaketime slows threads down
+        return await start_server(node, command)
 
 
 SYSTEM = Dictionary(DictionaryClient)

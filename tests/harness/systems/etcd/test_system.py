@@ -123,11 +123,11 @@ def test_version() -> None:
     assert world.run(SYSTEM.version(world, node(), timeout_s=1.0)) == "3.4.23"
 
 
-def test_faults_that_need_the_clock_or_break_the_disk_are_not_for_etcd() -> None:
-    assert set(unsupported_capabilities(SYSTEM)) == {"clocks", "disks"}
-    assert not {"clock", "disk"} & set(build_experiment({"system": "etcd"}).nemesis)
-    with pytest.raises(BadInput, match="--system etcd cannot do clock faults: etcd is a Go program"):
-        build_experiment({"system": "etcd", "nemesis": "clock,kill"})
+def test_clock_faults_are_a_default_and_disk_faults_are_refused() -> None:
+    assert set(unsupported_capabilities(SYSTEM)) == {"disks"}
+    assert "clock" in build_experiment({"system": "etcd"}).nemesis
+    with pytest.raises(BadInput, match="--system etcd cannot do disk faults: etcd panics"):
+        build_experiment({"system": "etcd", "nemesis": "disk,kill"})
 
 
 @pytest.mark.parametrize(

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import io
 import tarfile
-from importlib.metadata import PackageNotFoundError
 
 import pytest
 
-from raftstorm.harness.cluster import faketime
 from raftstorm.harness.cluster.docker.image import BuildContext, build_context, default_tag
 from raftstorm.harness.cluster.docker.image.context import variant_context
-from raftstorm.harness.errors import CannotRun
 
 FILES = {"Dockerfile": b"FROM x", "rootfs/usr/local/bin/node-start": b"#!/bin/sh", "node_image/a.py": b"a"}
 
@@ -48,7 +45,7 @@ def test_this_installations_context() -> None:
     files = build_context().files
     assert default_tag() == f"raftstorm/node:{build_context().digest}"
     assert {"Dockerfile", "node_image/runtime/__main__.py", "node_image/bugs.py"} <= files.keys()
-    assert files["rootfs/usr/local/lib/raftstorm/libfaketime.so.1"].startswith(b"\x7fELF")
+    assert not [path for path, content in files.items() if content.startswith(b"\x7fELF")], "it must suit any machine"
     assert not [path for path in files if "__pycache__" in path or path.startswith("node_image/bin")]
 
 
@@ -56,12 +53,3 @@ def test_a_variant_has_more_packages_and_a_name_that_follows_from_them() -> None
     variant = variant_context(["etcd-server", "curl"])
     assert b"install --no-install-recommends curl etcd-server" in variant.files["Dockerfile"]
     assert variant.digest == variant_context(["curl", "etcd-server"]).digest != variant_context(["curl"]).digest
-
-
-def test_without_libfaketime(monkeypatch: pytest.MonkeyPatch) -> None:
-    def files(name: str) -> None:
-        raise PackageNotFoundError(name)
-
-    monkeypatch.setattr(faketime, "files", files)
-    with pytest.raises(CannotRun, match="pip install libfaketime"):
-        build_context()

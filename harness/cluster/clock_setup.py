@@ -1,0 +1,105 @@
+"""Installs and tests clock skew on a cluster's nodes, before any server starts."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from raftstorm.harness.cluster.awaiting import gather_all
+from raftstorm.harness.cluster.faketime import packaged_library
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.layout import ClockSkew
+from raftstorm.harness.on_nodes.archive import archive
+from raftstorm.harness.on_nodes.clock import timed_waits, vdso
+from raftstorm.harness.on_nodes.clock.machine import MACHINES
+from raftstorm.harness.shell.execution import FaultError, run
+
+TIMEOUT_S: Final = 60.0
+_TEST_OFFSET_S: Final = 100_000
+
+
+@dataclass(frozen=True)
+class ClockSetup:
+    """How a run skews clocks. If that cannot work, the run fails, or with `notify` continues without clock faults."""
+
+    method: ClockSkew | None = "libfaketime"
+    notify: Callable[[str], object] | None = None
+
+    async def install(self, nodes: Sequence[Node]) -> tuple[Node, ...]:
+        """Return the nodes with the method in their layouts. Raises CannotRun, ControlError."""
+        method = self.method
+        if method is not None:
+            try:
+                await gather_all(
+                    [(_install_launcher if method == "vdso" else _install_faketime)(node) for node in nodes]
+                )
+            except FaultError as error:
+                method = self.unavailable(str(error)).method
+        return tuple(replace(node, layout=replace(node.layout, clock_skew=method)) for node in nodes)
+
+    def unavailable(self, reason: str) -> ClockSetup:
+        """Return the setup for a run without clock faults. Raises CannotRun if the run needs them."""
+        if self.notify is None:
+            raise CannotRun(
+                f"Clock skew cannot work here ({reason}): choose other faults, such as --nemesis partition,kill,pause."
+            )
+        self.notify(f"without clock faults: {reason}")
+        return NO_CLOCKS
+
+
+DEFAULT_CLOCKS: Final = ClockSetup()
+NO_CLOCKS: Final = ClockSetup(None)
+
+
+@cache
+def compile_stub(machine: str) -> bytes:
+    """Return clock_stub.ll as an object file for Linux on this kind of machine."""
+    from llvmlite import binding as llvm  # slow to import, and most runs do not need it
+
+    llvm.initialize_all_targets()
+    llvm.initialize_all_asmprinters()
+    module = llvm.parse_assembly(Path(__file__).with_name("clock_stub.ll").read_text("utf-8"))
+    module.verify()
+    target = llvm.Target.from_triple(f"{machine}-unknown-linux-gnu")
+    return bytes(target.create_target_machine(reloc="pic", codemodel="small").emit_object(module))
+
+
+async def _install_launcher(node: Node) -> None:
+    layout, directory = node.layout, node.layout.clock_directory
+    machine = (await run(node, f"mkdir -p {shlex.quote(directory)} && uname -m")).strip()
+    if machine not in MACHINES:
+        raise FaultError(f"{node.name} is a {machine} machine, and only {' and '.join(MACHINES)} are supported")
+    await node.control.write_file(layout.clock_launcher, archive("clock"))
+    await node.control.write_file(f"{directory}/{vdso.STUB}", compile_stub(machine))
+    if machine == "x86_64":  # on ARM, libfaketime makes every wait on the monotonic clock return at once
+        await _copy_faketime(node, "waits", f"{directory}/{timed_waits.LIBRARY}")
+    init = shlex.join(layout.clock_command("init"))
+    await run(node, f"chmod -R a+rX {shlex.quote(directory)} && {init}", timeout_s=TIMEOUT_S)
+
+
+async def _install_faketime(node: Node) -> None:
+    library = shlex.quote(node.layout.faketime)
+    if (await node.control.run(f"test -e {library}")).exit_code == 0:
+        return  # the node image has a copy, which its build has tested
+    await _copy_faketime(node, "clocks", node.layout.faketime)
+    output = await run(node, f"date +%s && LD_PRELOAD={library} FAKETIME=+{_TEST_OFFSET_S} date +%s")
+    true_s, skewed_s = map(int, output.split())
+    if abs(skewed_s - true_s - _TEST_OFFSET_S) > TIMEOUT_S:
+        raise FaultError(f"{node.name}: libfaketime has no effect")
+
+
+async def _copy_faketime(node: Node, purpose: str, target: str) -> None:
+    """Write a trimmed libfaketime, from the node image, the Python package or the node's distribution."""
+    layout = node.layout
+    output = await run(node, f"uname -m && ls {shlex.quote(layout.faketime)} 2>/dev/null; true")
+    machine, *source = output.splitlines()
+    if not source and (library := packaged_library(machine)):
+        await node.control.write_file(target, library.read_bytes())
+        source = [target]
+    trim = [layout.python, "-S", "-E", f"{layout.tools}/trim-faketime", purpose, target, *source]
+    await run(node, shlex.join(trim), timeout_s=TIMEOUT_S)

@@ -1,0 +1,43 @@
+"""Brings the clock launcher (harness/on_nodes/clock) to a service whose image may contain nothing but the server.
+
+The service's container starts a placeholder: a static program from a volume that it shares with its holder. The
+launcher runs in the holder, attaches to the placeholder, and makes it exec the real entrypoint. That process already
+has the service's user, environment, limits and files.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from docker.types import DriverConfig, Mount
+
+from raftstorm.harness.cluster.docker.compose.images import Image
+from raftstorm.harness.node import Node
+from raftstorm.harness.node.layout import IMAGE
+from raftstorm.harness.shell.server import run_checked
+
+_PLACEHOLDER: Final = f"{IMAGE.clock_directory}/sleep"
+PLACEHOLDER_COMMAND: Final = (_PLACEHOLDER, "120")
+COPY_PLACEHOLDER: Final = f"install -m 755 /bin/busybox {_PLACEHOLDER}"
+
+
+def shared_volume(name: str, labels: Mapping[str, str]) -> Mount:
+    """Return the mount of the launcher's directory. It is in memory, so that a clock reading never waits for a disk."""
+    driver = DriverConfig("local", {"type": "tmpfs", "device": "tmpfs", "o": "size=8m,mode=0755"})
+    return Mount(IMAGE.clock_directory, name, labels=dict(labels), driver_config=driver, no_copy=True)
+
+
+def why_unsupported(images: Mapping[str, Image], holder: Image) -> str | None:
+    """Return why the launcher cannot reach one of these services, or None."""
+    for name, image in images.items():
+        if image["Architecture"] != holder["Architecture"]:
+            return f"the image of {name} is for {image['Architecture']}, but the engine runs {holder['Architecture']}"
+    return None
+
+
+async def replace_placeholder(node: Node, pid: int, command: Sequence[str]) -> None:
+    """Make the placeholder exec a command with the skewed clock. Raises ControlError."""
+    adopt = shlex.join(node.layout.clock_command("adopt", str(pid), _PLACEHOLDER, *command))
+    await run_checked(node, "start the service", f"{adopt} || {{ kill -KILL {pid}; exit 1; }}")
