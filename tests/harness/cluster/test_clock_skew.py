@@ -27,7 +27,7 @@ from raftstorm.harness.on_nodes.clock.elf import Elf
 from raftstorm.harness.on_nodes.clock.machine import MACHINES
 from raftstorm.harness.shell.clocks import ShellClocks
 from raftstorm.harness.shell.process_state import STOPPED, signal
-from raftstorm.harness.shell.server import end_server, server_pid, start_server
+from raftstorm.harness.shell.server import kill_server, server_pid, start_server
 from raftstorm.harness.system import Status
 from raftstorm.harness.world.real import RealWorld
 
@@ -153,7 +153,7 @@ def test_timed_waits_keep_their_length(build: Callable[[str], str], kind: str) -
 def test_skew_survives_a_restart(build: Callable[[str], str], kind: str, preloaded: bool) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         assert (await faults.shift("fault", {"n1": -DAY_S})).effective
-        await end_server(server.node)
+        await kill_server(server.node)
         pid = await server.start()
         await server.assert_offset(-DAY_S)
         assert (await faults.shift("another", {"n1": 5})).details["n1"]["read_s"] == 5 - DAY_S
