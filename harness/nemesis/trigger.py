@@ -34,7 +34,7 @@ from raftstorm.harness.node.trigger_steps import (
 )
 
 WEIGHTS: Final = {
-    "drop": 3, "hold": 3, "duplicate": 1, "replay": 4, "kill": 2, "power": 2, "pause": 3, "slow-disk": 1, "isolate": 4,
+    "drop": 3, "hold": 3, "duplicate": 1, "replay": 5, "kill": 2, "power": 2, "pause": 3, "slow-disk": 1, "isolate": 4,
     "transfer": 2, "remove": 1, "demote": 1, "reconfigure": 2, "replace": 1,
 }  # fmt: skip
 CHAIN_S: Final = 4.0
@@ -44,6 +44,7 @@ RANDOM_TIMEOUT_S: Final = 1.0
 EXACT_TIMEOUT_S: Final = 10.0
 DURATIONS_S: Final = ((0.002, 0.03), (0.05, 0.4), (0.6, 2.2), (0.6, 2.2))
 """About one round trip, a few heartbeats, and more than an election."""
+REPLAY_DURATIONS_S: Final = ((1.0, 3.0),)
 DELAYS_S: Final = ((0.0, 0.0), (0.0, 0.0), (0.0, 0.005), (0.01, 0.3))
 AGES_S: Final = ((0.05, 0.5), (0.5, 2.0), (2.0, 8.0))
 
@@ -176,6 +177,7 @@ def _random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool)
     event = rng.choice(rng.choice((MESSAGE_EVENTS, NODE_EVENTS, *(() if first else (CHAIN_EVENTS, CHAIN_EVENTS)))))
     targets = ["node"] * 3 + ["leader"] * 2 + ["others"] + ["peer"] * 2 * (event in MESSAGE_EVENTS)
     fields: dict[str, Any] = {}
+    durations_s: Sequence[tuple[float, float]] = DURATIONS_S
     if event not in CHAIN_EVENTS:
         targets += ["same"] * 2 * (not first)
         fields |= {"node": rng.choice(("any", "any", "any", "leader" if first else "same"))}
@@ -185,7 +187,9 @@ def _random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool)
         fields |= {"only": rng.choice((None, None, kind)), "direction": rng.choice(("in", "out"))}
         targets.append("all")
     if action == "replay":
-        fields["age_s"] = _random_seconds(rng, AGES_S)
+        # Old messages do not stop the cluster, so a replay can be broad and long enough to overlap other faults.
+        fields |= {"age_s": _random_seconds(rng, AGES_S), "direction": "in"}
+        targets, durations_s = [*targets, *["all"] * len(targets)], REPLAY_DURATIONS_S
     if action == "reconfigure":
         shuffled, voters = rng.sample(nodes, len(nodes)), rng.randint(1, len(nodes))
         learners = shuffled[voters : voters + rng.randint(0, 2)]
@@ -198,7 +202,7 @@ def _random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool)
         delay_s=_random_seconds(rng, DELAYS_S),
         do=action,
         target=rng.choice(targets),
-        duration_s=_random_seconds(rng, DURATIONS_S),
+        duration_s=_random_seconds(rng, durations_s),
         **fields,
     )
 
