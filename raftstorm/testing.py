@@ -17,19 +17,19 @@ from functools import partialmethod
 from pathlib import Path
 from typing import Any, Final
 
-LOOK_S: Final = 0.05
-ANSWER_S: Final = 120.0
-UNDER_LOAD: Final = 300
+POLL_S: Final = 0.05
+RESPONSE_TIMEOUT_S: Final = 120.0
+WARM_UP_OPERATIONS: Final = 300
 """The successful operations to wait for before a test starts, since a nearly empty history proves nothing."""
-UNDER_LOAD_S: Final = 10.0
+WARM_UP_TIMEOUT_S: Final = 10.0
 VIRTUAL_RATE: Final = 200
 """Operations per second in the simulator, where the default of `raftstorm live` is too low for tests."""
-MOST_RUN_S: Final = 600.0
+MAX_RUN_S: Final = 600.0
 """The most virtual time that one `run` command accepts."""
-PATIENCE_S: Final = 10.0
+PROGRESS_AFTER_S: Final = 10.0
 """Progress is reported during waits longer than this."""
 
-BROKEN_OFF: Final = "The run exited unexpectedly; `raftstorm clean` removes any leftovers. Last output"
+UNEXPECTED_EXIT: Final = "The run exited unexpectedly; `raftstorm clean` removes any leftovers. Last output"
 
 
 class SessionOver(ConnectionError):
@@ -71,9 +71,9 @@ class Cluster:
         if not self._wait(self._is_ready):
             raise SessionOver(self._last_line())
         with suppress(SessionOver):  # an early violation is raised by the test's first command
-            ends_s = self.status()["at_s"] + UNDER_LOAD_S
-            while (status := self.status())["ok"] < UNDER_LOAD and status["at_s"] < ends_s:
-                self.sleep(5 * LOOK_S)
+            ends_s = self.status()["at_s"] + WARM_UP_TIMEOUT_S
+            while (status := self.status())["ok"] < WARM_UP_OPERATIONS and status["at_s"] < ends_s:
+                self.sleep(5 * POLL_S)
 
     def close(self) -> None:
         """Stops the run if necessary and releases all resources."""
@@ -150,7 +150,7 @@ class Cluster:
         now_s: float = self.do("status")["at_s"]
         ends_s = now_s + seconds
         while (left_s := round(ends_s - now_s, 6)) > 0:  # a slow simulation pauses early
-            now_s = self.do("run", f"{min(left_s, MOST_RUN_S):f}s")["at_s"]
+            now_s = self.do("run", f"{min(left_s, MAX_RUN_S):f}s")["at_s"]
 
     @property
     def leader(self) -> str | None:
@@ -165,7 +165,7 @@ class Cluster:
         while (leader := _leader(status)) is None or leader == other_than:
             if status["at_s"] > ends_s:
                 raise TimeoutError(f"No leader{f' other than {other_than}' if other_than else ''} after {seconds:g} s.")
-            self.sleep(LOOK_S)
+            self.sleep(POLL_S)
             status = self.status()
         return leader
 
@@ -187,21 +187,21 @@ class Cluster:
             try:
                 self._verdict = json.loads(self._last_line())
             except ValueError:
-                self._verdict = {"verdict": "unknown", "remark": f"{BROKEN_OFF}: {self._last_line()}"}
+                self._verdict = {"verdict": "unknown", "remark": f"{UNEXPECTED_EXIT}: {self._last_line()}"}
         assert self._verdict is not None
         return self._verdict
 
     def _connect(self) -> socket.socket:
-        from raftstorm.harness.live.control_socket import reachable
+        from raftstorm.harness.live.control_socket import socket_path
 
         connection = socket.socket(socket.AF_UNIX)
         try:
-            with reachable(self.folder) as path:
+            with socket_path(self.folder) as path:
                 connection.connect(path)
         except OSError:
             connection.close()
             raise
-        connection.settimeout(ANSWER_S)
+        connection.settimeout(RESPONSE_TIMEOUT_S)
         return connection
 
     def _disconnect(self) -> None:
@@ -226,8 +226,8 @@ class Cluster:
         while self._process.poll() is None:
             if condition():
                 return True
-            time.sleep(LOOK_S)
-            if time.monotonic() - reported_s > PATIENCE_S and (line := self._last_line()) != reported:
+            time.sleep(POLL_S)
+            if time.monotonic() - reported_s > PROGRESS_AFTER_S and (line := self._last_line()) != reported:
                 reported, reported_s = line, time.monotonic()
                 self._report_progress(f"{self.folder.name}: {line}")
         return False

@@ -69,7 +69,7 @@ def show(catalogue: Mapping[str, Bug], name: str, as_json: bool, debug: bool) ->
     if as_json:
         click.echo(msgspec.json.encode(bug))
         return
-    for title, text in _told(bug):
+    for title, text in _describe(bug):
         click.echo(textwrap.fill(text, 110, initial_indent=title.ljust(FIRST), subsequent_indent=" " * FIRST))
 
 
@@ -102,7 +102,7 @@ def _list(listed: Sequence[Bug], as_json: bool) -> None:
     click.echo(f"{len(listed)} bugs. `raftstorm bugs NAME` shows how to find one.")
 
 
-def _told(bug: Bug) -> list[tuple[str, str]]:
+def _describe(bug: Bug) -> list[tuple[str, str]]:
     rows = [
         ("name", bug.name),
         ("group", bug.group),

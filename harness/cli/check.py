@@ -29,7 +29,7 @@ from raftstorm.harness.cli.options import (
     verbose_option,
 )
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.cli.spinner import waiting
+from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking.budgets import TIME_LIMIT_S
 from raftstorm.harness.run.checking.history_file import JudgeOptions, judge_file
@@ -138,7 +138,7 @@ def check(
         time_limit_s=time_limit,
         jobs=jobs,
     )
-    with waiting("checking"):
+    with spinner("checking"):
         verdict, history, report_path = _check(path, options, results, checker or [])
     write_error: StoreError | None = None
     if out is not None:

@@ -10,8 +10,8 @@ import click
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.cli.spinner import waiting
-from raftstorm.harness.live.control_client import Visitor, the_one
+from raftstorm.harness.cli.spinner import spinner
+from raftstorm.harness.live.control_client import ControlClient, select_run
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.results.sanitize import printable
 
@@ -39,14 +39,14 @@ def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool, de
     if len(words) == 1 and words[0] in HELP_COMMANDS:  # needs no run
         _show({"text": help_text((), {}, simulated=True)}, as_json)
         return
-    with Visitor(the_one(results, run)) as client:
+    with ControlClient(select_run(results, run)) as client:
         if list(words) == ["status", FOLLOW]:
             follow(client, as_json)
         elif list(words) == ["stop"]:
             _stop(client, as_json)
         else:
-            with waiting(printable(" ".join(words))[:60]):
-                response = client.ask(words)
+            with spinner(printable(" ".join(words))[:60]):
+                response = client.request(words)
             _show(response, as_json)
 
 
@@ -57,27 +57,27 @@ def _show(message: dict[str, Any], as_json: bool) -> None:
         echo(message.get("summary") or message["text"])
 
 
-def follow(client: Visitor, as_json: bool = False) -> dict[str, Any] | None:
+def follow(client: ControlClient, as_json: bool = False) -> dict[str, Any] | None:
     """Prints events until the run ends. Returns the `end` event if the run reached a verdict."""
     event = None
-    client.ask(["watch"])
+    client.request(["watch"])
     for event in client.events():
         if as_json:
             echo_json(event)
         else:
-            echo(line_of(event))
+            echo(format_event(event))
     return event if event and event["event"] == "end" else None
 
 
-def line_of(event: dict[str, Any]) -> str:
+def format_event(event: dict[str, Any]) -> str:
     at = "" if event.get("at_s") is None else f"{event['at_s']:8.3f} s  "
     return f"{at}{event['text']}"
 
 
-def _stop(client: Visitor, as_json: bool) -> None:
+def _stop(client: ControlClient, as_json: bool) -> None:
     """Stops the run, prints its summary and exits with its exit code."""
-    client.ask(["watch"])
-    response = client.ask(["stop"])
+    client.request(["watch"])
+    response = client.request(["stop"])
     echo(response["text"], err=as_json)
     for event in client.events():
         if event["event"] == "end":

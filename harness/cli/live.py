@@ -14,14 +14,14 @@ import click
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.do import follow
-from raftstorm.harness.cli.live_stdin import by_lines, opened
+from raftstorm.harness.cli.live_stdin import execute_lines, reopen_options
 from raftstorm.harness.cli.options import EXIT_CODES
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run import run
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
-from raftstorm.harness.live.background_run import Session
-from raftstorm.harness.live.control_client import Visitor, the_one
+from raftstorm.harness.live.background_run import BackgroundRun
+from raftstorm.harness.live.control_client import ControlClient, select_run
 from raftstorm.harness.run.config.loading import load_file
 from raftstorm.results.store import DEFAULT_ROOT
 
@@ -35,22 +35,22 @@ def _live(experiment: str | None, join: str | None, debug: bool, **given: Any) -
     """
     options = {name.replace("_", "-"): value for name, value in given.items() if value is not None}
     if join is not None:
-        folder = the_one(Path(options.get("results", DEFAULT_ROOT)), join)
-        with Visitor(folder):  # raises if the run has ended
+        folder = select_run(Path(options.get("results", DEFAULT_ROOT)), join)
+        with ControlClient(folder):  # raises if the run has ended
             _watch(folder)
     if experiment and not experiment.endswith(".toml"):
-        options = opened(experiment, options)
+        options = reopen_options(experiment, options)
     elif experiment:
         options = load_file(experiment) | options
     options |= {"steered": True}
     plan, notice = dispatch.prepare_plan(options)
     if notice:
         echo(notice, err=True)
-    session = Session(dispatch.with_seed_and_name(plan.experiment))
+    session = BackgroundRun(dispatch.with_seed_and_name(plan.experiment))
     try:
         if _has_terminal():
             import_module("raftstorm.harness.live.screen.app")  # slow, so overlap it with the run's startup
-        connection = session.visitor()
+        connection = session.connect()
     except BaseException:  # do not leave the run unattended
         session.interrupt()
         raise
@@ -58,14 +58,14 @@ def _live(experiment: str | None, join: str | None, debug: bool, **given: Any) -
         _watch(session.folder, session)
 
 
-def _watch(folder: Path, session: Session | None = None) -> NoReturn:
+def _watch(folder: Path, session: BackgroundRun | None = None) -> NoReturn:
     """Follows a run and exits with its exit code. `session` is set if this process started the run."""
     end = _on_screen(folder, session) if _has_terminal() else _without_screen(folder, session)
     if end is not None:
         echo(end.get("summary") or end["text"])
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
     if session is not None and (code := session.wait()) >= 0:
-        echo(session.said().splitlines()[-1], err=True)
+        echo(session.output().splitlines()[-1], err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(
         f"{folder.name} ended without a verdict. Its history is stored: raftstorm check {folder.name} checks it, "
@@ -77,14 +77,14 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def _without_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | None:
+def _without_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any] | None:
     if session is not None:
         signal.signal(signal.SIGINT, lambda number, frame: session.interrupt())
-    with Visitor(folder) as client:
-        return by_lines(client, sys.stdin) if session is not None and session.is_virtual else follow(client)
+    with ControlClient(folder) as client:
+        return execute_lines(client, sys.stdin) if session is not None and session.is_virtual else follow(client)
 
 
-def _on_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | None:
+def _on_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any] | None:
     """Shows the screen. If the user detaches, this process exits and the run continues."""
     from raftstorm.harness.live.screen.app import LiveScreen  # Textual starts slowly
 
@@ -97,14 +97,14 @@ def _on_screen(folder: Path, session: Session | None) -> Mapping[str, Any] | Non
     return screen.end
 
 
-NOT_TAKEN: Final = ("experiment", "runs", "steered", "as_json", "keep", "verbose")
+EXCLUDED_OPTIONS: Final = ("experiment", "runs", "steered", "as_json", "keep", "verbose")
 live = click.Command(
     "live",
     callback=_live,
     help=_live.__doc__,
     params=[
         click.Argument(["experiment"], metavar="[EXPERIMENT.toml | RUN]", required=False),
-        *(option for option in run.params if option.name not in NOT_TAKEN),
+        *(option for option in run.params if option.name not in EXCLUDED_OPTIONS),
         click.Option(["--join"], help="Connect to the run in progress with this name."),
     ],
 )

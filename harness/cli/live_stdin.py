@@ -10,29 +10,29 @@ from pathlib import Path
 from select import select
 from typing import Any, Final, TextIO
 
-from raftstorm.harness.cli.do import line_of
+from raftstorm.harness.cli.do import format_event
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
-from raftstorm.harness.live.control_client import Visitor
-from raftstorm.harness.live.time_travel.reopen import stored_run
+from raftstorm.harness.live.control_client import ControlClient
+from raftstorm.harness.live.time_travel.reopen import reopen_request
 from raftstorm.results.store import DEFAULT_ROOT, find
 
-ANSWERED: Final = ("status", "back")
+REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""
-MAY_HAVE: Final = {"results", "name", "unattended"}
+REOPEN_OPTIONS: Final = {"results", "name", "unattended"}
 """The only options allowed with a stored run, which supplies all others."""
 
 
-def opened(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
+def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the options that reopen a stored run. Raises BadInput or StoreError."""
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
-    if others := sorted(options.keys() - MAY_HAVE - {"cluster"}):
+    if others := sorted(options.keys() - REOPEN_OPTIONS - {"cluster"}):
         raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{others[0]}.")
-    seed = stored_run(folder, folder, "").experiment.seed
+    seed = reopen_request(folder, folder, "").experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}
 
 
-def by_lines(client: Visitor, source: TextIO) -> dict[str, Any] | None:
+def execute_lines(client: ControlClient, source: TextIO) -> dict[str, Any] | None:
     """Executes commands until the run ends, and returns its `end` event if it reached a verdict.
 
     The end of a nonempty input acts as `stop`, since a paused run would never finish. So does the first Ctrl-C.
@@ -40,7 +40,7 @@ def by_lines(client: Visitor, source: TextIO) -> dict[str, Any] | None:
     previous_handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     end = None
     try:
-        client.ask(["watch"])
+        client.request(["watch"])
         ready = next((event for event in client.events() if event.get("event") in ("still", "end")), None)
         if ready is not None and ready["event"] == "still":
             _show(ready)
@@ -56,7 +56,7 @@ def by_lines(client: Visitor, source: TextIO) -> dict[str, Any] | None:
     return end or _print_events(client)
 
 
-def _print_events(client: Visitor) -> dict[str, Any] | None:
+def _print_events(client: ControlClient) -> dict[str, Any] | None:
     """Prints the remaining events and returns the `end` event."""
     for event in client.events():
         _show(event)
@@ -66,11 +66,11 @@ def _print_events(client: Visitor) -> dict[str, Any] | None:
 
 
 def _show(event: dict[str, Any]) -> None:
-    if event.get("event") not in (*ANSWERED, None):
-        echo(line_of(event))
+    if event.get("event") not in (*REDUNDANT_EVENTS, None):
+        echo(format_event(event))
 
 
-def _execute_all(client: Visitor, source: TextIO) -> dict[str, Any] | None:
+def _execute_all(client: ControlClient, source: TextIO) -> dict[str, Any] | None:
     """Executes all input lines. Returns the `end` event if another client stops the run first."""
     has_commands = False
     for item in _lines_and_events(client, source):
@@ -87,11 +87,13 @@ def _execute_all(client: Visitor, source: TextIO) -> dict[str, Any] | None:
     return None
 
 
-def _lines_and_events(client: Visitor, source: TextIO) -> Iterator[str | dict[str, Any]]:
+def _lines_and_events(client: ControlClient, source: TextIO) -> Iterator[str | dict[str, Any]]:
     """Yields input lines and events as they arrive."""
     rest = b""
     while True:
-        ready = [client.fileno()] if client.is_ahead else select([source.fileno(), client.fileno()], [], [])[0]
+        ready = (
+            [client.fileno()] if client.has_buffered_input else select([source.fileno(), client.fileno()], [], [])[0]
+        )
         if client.fileno() in ready:
             event = next(client.events(), None)
             if event is None:
@@ -105,20 +107,20 @@ def _lines_and_events(client: Visitor, source: TextIO) -> Iterator[str | dict[st
                 return
 
 
-def _execute(client: Visitor, line: str) -> list[str]:
+def _execute(client: ControlClient, line: str) -> list[str]:
     """Executes one line, prints its events and response, and returns its words."""
     try:
         words = shlex.split(line, comments=line.split()[:1] != ["note"])  # a note may contain "#"
         if not words:
             return []
         echo(f"> {line.strip()}")
-        response = client.ask(words)["text"]
+        response = client.request(words)["text"]
     except ValueError as error:
         words, response = [], f"Cannot parse this line ({error})."
     except RaftstormError as error:
         response = str(error)
-    for event in client.heard():
-        if event["event"] not in ANSWERED and event["text"] not in response:
-            echo(line_of(event))
+    for event in client.take_events():
+        if event["event"] not in REDUNDANT_EVENTS and event["text"] not in response:
+            echo(format_event(event))
     echo(response)
     return words

@@ -1,4 +1,4 @@
-"""`raftstorm image build`, `raftstorm clean`, `raftstorm doctor`: what a machine needs, and what runs left on it."""
+"""`raftstorm image build`, `raftstorm clean`, `raftstorm doctor`: set up, clean up and check a machine."""
 
 from __future__ import annotations
 
@@ -17,8 +17,9 @@ from raftstorm.harness.cluster.docker.image import build
 from raftstorm.harness.cluster.hosts.cleanup import clean_hosts
 from raftstorm.harness.cluster.hosts.inventory import read_inventory
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.results.plural import plural
 
-EXIT_LACKING = 3
+EXIT_UNAVAILABLE = 3
 
 
 @click.group()
@@ -52,7 +53,7 @@ def clean(force: bool, images: bool, inventory: str | None, debug: bool) -> None
     cleaned = clean_up(force=force, images=images)
     if cleaned.engine:
         click.echo(f"Only local clusters were searched. {cleaned.engine}", err=True)
-    for line in _what_was_cleaned(cleaned):
+    for line in _describe_cleanup(cleaned):
         click.echo(line)
 
 
@@ -66,15 +67,15 @@ def _clean_hosts(inventory: str, force: bool) -> None:
         raise CannotRun(" ".join(sorted(cleaned.errors)))
 
 
-def _what_was_cleaned(cleaned: CleanupResult) -> list[str]:
+def _describe_cleanup(cleaned: CleanupResult) -> list[str]:
     kinds = {name: name for name in ("containers", "networks", "volumes", "images")} | {"local": "local clusters"}
     lines = [
-        f"removed {len(names)} {words}: {', '.join(names)}"
+        f"removed {plural(len(names), words.removesuffix('s'))}: {', '.join(names)}"
         for kind, words in kinds.items()
         if (names := getattr(cleaned, kind))
     ]
-    stayed = [f"in use, left alone (--force removes them too): {name}" for name in cleaned.in_use]
-    return [*lines, *stayed] or ["nothing was left behind"]
+    kept = [f"in use, left alone (--force removes them too): {name}" for name in cleaned.in_use]
+    return [*lines, *kept] or ["nothing was left behind"]
 
 
 @click.command()
@@ -100,17 +101,17 @@ def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> 
 
         if experiment or options:
             raise BadInput("doctor --node-command takes no experiment file and no options of real clusters.")
-        raise click.exceptions.Exit(0 if report_conformance(node_command, as_json=as_json) else EXIT_LACKING)
+        raise click.exceptions.Exit(0 if report_conformance(node_command, as_json=as_json) else EXIT_UNAVAILABLE)
     if experiment or options:
         from raftstorm.harness.cli.system_doctor import check_system
         from raftstorm.harness.run.config.loading import load_file
 
         passed = check_system((load_file(experiment) if experiment else {}) | options, as_json=as_json)
-        raise click.exceptions.Exit(0 if passed else EXIT_LACKING)
+        raise click.exceptions.Exit(0 if passed else EXIT_UNAVAILABLE)
     rows = examine()
     if as_json:
         click.echo(msgspec.json.encode(rows))
     else:
         table = [["ok" if row.ok else "MISSING", row.item, row.found, "" if row.ok else row.hint] for row in rows]
         click.echo(tabulate(table, headers=["", "what", "found", "what to do"], maxcolwidths=[None, None, 50, 60]))
-    raise click.exceptions.Exit(0 if can_run(rows) else EXIT_LACKING)
+    raise click.exceptions.Exit(0 if can_run(rows) else EXIT_UNAVAILABLE)

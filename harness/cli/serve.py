@@ -32,7 +32,7 @@ def serve(
     host: str, port: int, names: tuple[str, ...], token: str | None, results: Path, nights: Path | None, debug: bool
 ) -> None:
     """Browse, search, compare and comment on runs and nightly results."""
-    from raftstorm.harness.serve.run_store import Shelf
+    from raftstorm.harness.serve.run_store import RunStore
     from raftstorm.harness.serve.server import listen
     from raftstorm.harness.serve.server import serve as serve_pages
     from raftstorm.results.index import Index
@@ -45,5 +45,5 @@ def serve(
             index.update(
                 lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > PROGRESS_THRESHOLD else None
             )
-        store = Shelf(results, nights)
+        store = RunStore(results, nights)
         serve_pages(listening, store, host=host, names=names, token=token, echo=echo)

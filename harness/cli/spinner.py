@@ -18,7 +18,7 @@ ELSEWHERE_S: Final = (60.0, 60.0)
 
 
 @contextmanager
-def waiting(label: str, stream: TextIO | None = None) -> Iterator[None]:
+def spinner(label: str, stream: TextIO | None = None) -> Iterator[None]:
     """Shows the status line while the block runs."""
     stream = stream or sys.stderr
     ended = threading.Event()

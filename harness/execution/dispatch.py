@@ -17,13 +17,12 @@ import msgspec
 from raftstorm.harness import node_loader, plugins, session
 from raftstorm.harness.execution.deploy import AUTO, choose_backend
 from raftstorm.harness.execution.real_runner import Runner
-from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.display_refresh import redrawn
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
-from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
+from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
 from raftstorm.results.sanitize import encodable
 from raftstorm.results.store import RunFolder, create
 
@@ -85,12 +84,12 @@ def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display)
     if plan.experiment.cluster == "sim" and (not plan.experiment.steered or plan.commands is not None):
         with node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
-    with Door(folder.path) as control:
+    with ControlServer(folder.path) as control:
         runner = _runner(plan)(plan, folder, progress, display, control)
         asyncio.run(_interruptible(runner, display))
-        control.enter("judging")
+        control.enter_phase("judging")
         verdict = _check(folder, progress, display, runner.run)
-        control.tell(_end_event(verdict, folder))
+        control.publish(_end_event(verdict, folder))
     return verdict, runner.stopped
 
 
@@ -166,9 +165,9 @@ def _check(
         check_run,  # numpy is slow to import
     )
 
-    progress.begin("judging")
+    progress.begin("checking")
     display.refresh()
-    with abort_on_signal(), redrawn(progress, display):
+    with abort_on_signal(), refresh_in_background(progress, display):
         return check_run(folder, run=run)
 
 

@@ -27,9 +27,9 @@ from raftstorm.harness.errors import HealFailed, RaftstormError
 from raftstorm.harness.execution.client_log import capture_client_log
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.tcpdump import PacketCapture
-from raftstorm.harness.live.control_server import Door
-from raftstorm.harness.live.idle_timeout import until_deserted
-from raftstorm.harness.live.online_checker_process import watch
+from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.live.idle_timeout import wait_until_idle
+from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.node import Node
@@ -44,7 +44,7 @@ from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import identify_system
-from raftstorm.harness.run.steering.controller import Steering
+from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.script import write_script
 from raftstorm.harness.shell.server import LOG
 from raftstorm.harness.system import ReportsVersion, System, traits
@@ -63,7 +63,9 @@ class _LogFile(logging.FileHandler):
 class Runner:
     """Records one run, while updating the progress display and publishing events on the control socket."""
 
-    def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: Door) -> None:
+    def __init__(
+        self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer
+    ) -> None:
         self._plan = plan
         self._experiment = experiment = plan.experiment
         assert experiment.seed is not None
@@ -156,15 +158,15 @@ class Runner:
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
         log.info("phase: %s", name)
         self._progress.begin(name, seconds)
-        self._control.enter(name)
+        self._control.enter_phase(name)
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
         steering = self._coordinator.steering if self._coordinator is not None and name == "main" else None
-        self._control.steered_by(None if steering is None else steering.obey)
+        self._control.set_handler(None if steering is None else steering.execute)
         try:
             yield
         finally:
-            self._control.steered_by(None)
+            self._control.set_handler(None)
             phase["end"] = self._clock()
 
     async def _record(self) -> None:
@@ -224,7 +226,7 @@ class Runner:
         manual_faults = restrict_variants(kinds_for(capabilities), shapes)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
         if self._coordinator.steering is not None:
-            self._coordinator.steering.listen(self._control.tell)
+            self._coordinator.steering.listen(self._control.publish)
         if self.stopped:
             self._coordinator.stop()
         background: list[asyncio.Future[None]] = []
@@ -232,7 +234,7 @@ class Runner:
             await self._verify_drift(world, cluster)
             if self._experiment.steered and self._coordinator.steering is not None:
                 background.append(asyncio.ensure_future(self._end_unattended(self._coordinator.steering)))
-                background.append(asyncio.ensure_future(watch(self._folder, self._control.tell)))
+                background.append(asyncio.ensure_future(run_online_checker(self._folder, self._control.publish)))
             await self._coordinator.run()
             await self._verify_drift(world, cluster)
         except (RaftstormError, HealFailed) as error:
@@ -257,10 +259,10 @@ class Runner:
             if self._coordinator.interrupted is not None:
                 self._save_run(interrupted=msgspec.to_builtins(self._coordinator.interrupted))
 
-    async def _end_unattended(self, steering: Steering) -> None:
+    async def _end_unattended(self, steering: Controller) -> None:
         """Ends the main phase once no control client has been connected for `--unattended` seconds."""
         timeout_s = self._experiment.unattended
-        await until_deserted(self._control, timeout_s)
+        await wait_until_idle(self._control, timeout_s)
         self._display.say(f"no control client connected for {timeout_s:g} s: stopping")
         steering.finish()
 

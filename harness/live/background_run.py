@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import IO, Final
 
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.live.control_client import Visitor
+from raftstorm.harness.live.control_client import ControlClient
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
 
-OPEN_S: Final = 30.0
+CONNECT_TIMEOUT_S: Final = 30.0
 
 
-class Session:
+class BackgroundRun:
     """The process of a live run. The experiment must already have a name and a seed."""
 
     def __init__(self, experiment: Experiment) -> None:
@@ -33,22 +33,22 @@ class Session:
             start_new_session=True,  # survives a terminal hangup
         )
 
-    def visitor(self) -> Visitor:
+    def connect(self) -> ControlClient:
         """Connects once the control socket is open. Raises CannotRun with the run's error if it exits first."""
-        deadline_s = time.monotonic() + OPEN_S
+        deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
         while True:
             try:
-                return Visitor(self.folder)
+                return ControlClient(self.folder)
             except CannotRun:
                 if self._process.poll() is not None or time.monotonic() > deadline_s:
-                    raise CannotRun(self.said().splitlines()[-1].removeprefix("raftstorm: ")) from None
+                    raise CannotRun(self.output().splitlines()[-1].removeprefix("raftstorm: ")) from None
                 time.sleep(0.02)
 
     def interrupt(self) -> None:
         """Sends SIGINT. The first stops the run gracefully, and the second aborts it."""
         self._process.send_signal(signal.SIGINT)
 
-    def said(self) -> str:
+    def output(self) -> str:
         """Returns everything that the process has printed."""
         self._output.seek(0)
         return self._output.read().decode("utf-8", "replace").strip() or "The run exited without output."

@@ -13,21 +13,21 @@ from typing import Any, Final, Self
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_socket import NAME, reachable, request
+from raftstorm.harness.live.control_socket import SOCKET_NAME, encode_request, socket_path
 from raftstorm.results.store import list_runs
 
-ANSWER_S: Final = 60.0
+RESPONSE_TIMEOUT_S: Final = 60.0
 """Exceeds the timeout of `heal`, the slowest command."""
 
 
-class Visitor:
+class ControlClient:
     """A connection to a run. Raises CannotRun if the run is not running or ends during a request."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._socket = socket.socket(socket.AF_UNIX)
         try:
-            with reachable(folder) as path:
+            with socket_path(folder) as path:
                 self._socket.connect(path)
         except OSError as error:
             self._socket.close()
@@ -51,18 +51,18 @@ class Visitor:
         self._lines.close()
         self._socket.close()
 
-    def ask(self, words: Sequence[str]) -> dict[str, Any]:
+    def request(self, words: Sequence[str]) -> dict[str, Any]:
         """Sends a command and returns its response. Raises BadInput if the run refuses it."""
         self._request_id += 1
-        line = request(self._request_id, words)
-        self._socket.settimeout(ANSWER_S)
+        line = encode_request(self._request_id, words)
+        self._socket.settimeout(RESPONSE_TIMEOUT_S)
         try:
             self._socket.sendall(line)
             while (message := self._receive()).get("id") != self._request_id:
                 if "event" in message:  # otherwise a late response to an abandoned request
                     self._events.append(message)
         except TimeoutError as error:
-            raise CannotRun(f"The run {self._folder.name} did not respond within {ANSWER_S:g} s.") from error
+            raise CannotRun(f"The run {self._folder.name} did not respond within {RESPONSE_TIMEOUT_S:g} s.") from error
         except OSError as error:
             raise CannotRun(f"The run {self._folder.name} has ended.") from error
         if "error" in message:
@@ -82,14 +82,14 @@ class Visitor:
                 return
 
     @property
-    def is_ahead(self) -> bool:
+    def has_buffered_input(self) -> bool:
         """True if messages are already buffered, which `select` would not report."""
         self._socket.settimeout(0)
         with suppress(OSError):  # reading on will raise it again
             return bool(self._events or self._lines.peek(1))
         return False
 
-    def heard(self) -> list[dict[str, Any]]:
+    def take_events(self) -> list[dict[str, Any]]:
         """Returns and clears the events that arrived before the last response."""
         events, self._events = list(self._events), deque()
         return events
@@ -102,28 +102,28 @@ class Visitor:
         return message
 
 
-def going_on(results: Path) -> list[Path]:
+def active_runs(results: Path) -> list[Path]:
     """Returns the directories of runs in progress, oldest first, and removes sockets left by killed runs."""
     found = []
     for run in list_runs(results):
-        if (run.path / NAME).exists():
+        if (run.path / SOCKET_NAME).exists():
             try:
-                Visitor(run.path).close()
+                ControlClient(run.path).close()
                 found.append(run.path)
             except CannotRun:
                 with suppress(OSError):
-                    (run.path / NAME).unlink()
+                    (run.path / SOCKET_NAME).unlink()
     return found
 
 
-def the_one(results: Path, run: str | None) -> Path:
+def select_run(results: Path, run: str | None) -> Path:
     """Returns the named run, or else the only run in progress. Raises BadInput."""
     if run is not None:
         folder = next((path for path in (Path(run), results / run) if path.is_dir()), None)
         if folder is None:
             raise BadInput(f"There is no run {run!r} in {results}.")
         return folder.resolve()
-    runs = going_on(results)
+    runs = active_runs(results)
     if not runs:
         raise BadInput(f"No run in {results} is running: start one with `raftstorm live` or `raftstorm run`.")
     if len(runs) > 1:

@@ -21,15 +21,15 @@ from typing import Any, Final, Self
 import msgspec
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.control_socket import MOST_BYTES, NAME, reachable
+from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES, SOCKET_NAME, socket_path
 
-HANG_UP_S: Final = 1.0
-MOST_UNREAD_BYTES: Final = 8 * 1024 * 1024
+CLOSE_TIMEOUT_S: Final = 1.0
+MAX_UNREAD_BYTES: Final = 8 * 1024 * 1024
 """A subscriber that falls this far behind is disconnected."""
-MOST_PAST: Final = 300
+MAX_PAST_EVENTS: Final = 300
 """The number of events replayed to a new subscriber."""
 
-Obey = Callable[[Sequence[str]], Coroutine[Any, Any, Mapping[str, Any]]]
+CommandHandler = Callable[[Sequence[str]], Coroutine[Any, Any, Mapping[str, Any]]]
 
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
 
@@ -39,7 +39,7 @@ class Request(msgspec.Struct):
     id: int | str | None = None
 
 
-class Door:
+class ControlServer:
     """A context manager for the socket. If the directory cannot hold a socket, the run continues without one."""
 
     def __init__(self, folder: Path) -> None:
@@ -48,12 +48,12 @@ class Door:
         self._thread = threading.Thread(target=self._loop.run_forever, name="control", daemon=True)
         self._listener: socket.socket | None = None
         self._subscribers: set[asyncio.StreamWriter] = set()
-        self._past: deque[msgspec.Raw] = deque(maxlen=MOST_PAST)
+        self._past: deque[msgspec.Raw] = deque(maxlen=MAX_PAST_EVENTS)
         self._client_tasks: set[asyncio.Task[None]] = set()
-        self._handler: Obey | None = None
+        self._handler: CommandHandler | None = None
         self._handler_loop: asyncio.AbstractEventLoop | None = None
         self._phase = "starting"
-        self.left_s: float | None = None
+        self.last_activity_s: float | None = None
         """The monotonic time of the last connect or disconnect, or None before the first client."""
 
     def __enter__(self) -> Self:
@@ -74,23 +74,23 @@ class Door:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
     @property
-    def guests(self) -> int:
+    def client_count(self) -> int:
         """The number of connected clients."""
         return len(self._client_tasks)
 
     # Called from the run's thread.
 
-    def enter(self, phase: str) -> None:
+    def enter_phase(self, phase: str) -> None:
         """Announces a new phase of the run."""
         self._phase = phase
-        self.tell({"event": "phase", "text": phase})
+        self.publish({"event": "phase", "text": phase})
 
-    def steered_by(self, handler: Obey | None) -> None:
+    def set_handler(self, handler: CommandHandler | None) -> None:
         """Routes commands to a handler on the current event loop. With None, commands are refused."""
         self._handler_loop = None if handler is None else asyncio.get_running_loop()
         self._handler = handler
 
-    def tell(self, event: Mapping[str, Any]) -> None:
+    def publish(self, event: Mapping[str, Any]) -> None:
         """Sends an event to all subscribers, and keeps it for later ones unless it is a status."""
         self._loop.call_soon_threadsafe(self._broadcast, _encode(event), event["event"] != "status")
 
@@ -100,7 +100,7 @@ class Door:
         listener = socket.socket(socket.AF_UNIX)
         try:
             # No client can connect before listen(), so the permissions are set in time.
-            with reachable(self._folder) as path:
+            with socket_path(self._folder) as path:
                 listener.bind(f"{path}.new")
                 os.chmod(f"{path}.new", 0o600)
                 listener.listen()
@@ -122,7 +122,7 @@ class Door:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         with suppress(OSError):
-            (self._folder / NAME).unlink()
+            (self._folder / SOCKET_NAME).unlink()
 
     def _accept(self, listener: socket.socket) -> None:
         """Accepts a client directly, because asyncio's servers leak connections that arrive while they close."""
@@ -135,14 +135,14 @@ class Door:
         self._client_tasks.add(task)
         task.add_done_callback(self._on_disconnect)
         task.add_done_callback(lambda _: connection.close())  # the task may be cancelled before it starts
-        self.left_s = time.monotonic()
+        self.last_activity_s = time.monotonic()
 
     def _on_disconnect(self, task: asyncio.Task[None]) -> None:
         self._client_tasks.discard(task)
-        self.left_s = time.monotonic()
+        self.last_activity_s = time.monotonic()
 
     async def _serve(self, connection: socket.socket) -> None:
-        reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_BYTES)
+        reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MAX_REQUEST_BYTES)
         try:
             async with asyncio.TaskGroup() as requests:  # a half-closed connection still gets its responses
                 async for line in self._lines(reader, writer):
@@ -158,7 +158,7 @@ class Door:
             while line := await reader.readline():
                 yield line
         except ValueError:
-            self._send(writer, {"id": None, "error": f"The command exceeds {MOST_BYTES // 1024} KiB."})
+            self._send(writer, {"id": None, "error": f"The command exceeds {MAX_REQUEST_BYTES // 1024} KiB."})
         except OSError:
             pass
 
@@ -199,7 +199,7 @@ class Door:
     def _write(self, writer: asyncio.StreamWriter, line: bytes) -> None:
         if writer.is_closing():
             return
-        if writer.transport.get_write_buffer_size() > MOST_UNREAD_BYTES:
+        if writer.transport.get_write_buffer_size() > MAX_UNREAD_BYTES:
             self._subscribers.discard(writer)
             writer.transport.abort()
             return
@@ -210,7 +210,7 @@ async def _close_connection(writer: asyncio.StreamWriter) -> None:
     """Flushes and closes a connection, or aborts it if the client is not reading."""
     writer.close()
     try:
-        async with asyncio.timeout(HANG_UP_S):
+        async with asyncio.timeout(CLOSE_TIMEOUT_S):
             await writer.wait_closed()
     except (OSError, TimeoutError):
         writer.transport.abort()

@@ -6,18 +6,20 @@ import asyncio
 import time
 from typing import Final
 
-from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.control_server import ControlServer
 
-FIRST_VISIT_S: Final = 60.0
+FIRST_CLIENT_TIMEOUT_S: Final = 60.0
 """The minimum time allowed for the first client to connect."""
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 
 
-async def until_deserted(server: Door, timeout_s: float) -> None:
+async def wait_until_idle(server: ControlServer, timeout_s: float) -> None:
     """Returns once no client has been connected for `timeout_s`."""
     opened_s = time.monotonic()
     while True:
-        first_s = opened_s + max(timeout_s, FIRST_VISIT_S)
-        if not server.guests and time.monotonic() > (first_s if server.left_s is None else server.left_s + timeout_s):
+        first_s = opened_s + max(timeout_s, FIRST_CLIENT_TIMEOUT_S)
+        if not server.client_count and time.monotonic() > (
+            first_s if server.last_activity_s is None else server.last_activity_s + timeout_s
+        ):
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)

@@ -31,19 +31,19 @@ from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.results.report.untrusted_values import plain
 from raftstorm.results.store import RunFolder
 
-SHARE: Final = 0.1
+CPU_SHARE: Final = 0.1
 """The fraction of one core that checking may use."""
-LEAST_WAIT_S: Final = 1.0
-CHECKER_S: Final = 5.0
+MIN_WAIT_S: Final = 1.0
+CHECKER_BUDGET_S: Final = 5.0
 """Each checker's budget per round. Harder cases are left to the final check."""
-OF_REGISTERS: Final = ("read", "write", "cas")
-LEFT: Final = 10_000
+REGISTER_OPERATIONS: Final = ("read", "write", "cas")
+IDLE_EVENTS: Final = 10_000
 """A register is dropped after this many events that do not involve it."""
-MOST_EVENTS: Final = 200_000
+MAX_EVENTS: Final = 200_000
 """Limits memory to about 500 MB."""
 
 
-class Growing:
+class HistoryTail:
     """Follows a growing history file and holds the events that still need checking."""
 
     def __init__(self, file: BinaryIO) -> None:
@@ -65,25 +65,25 @@ class Growing:
                 self.events.append(event)
                 if event.key is not None:
                     self._last[event.key] = event.index
-                    if event.f not in OF_REGISTERS:
+                    if event.f not in REGISTER_OPERATIONS:
                         self._others.add(event.key)
 
     def forget(self) -> None:
         """Drops idle registers. Later operations on them are left to the final check."""
         if not self.events:
             return
-        before = self.events[-1].index - LEFT
+        before = self.events[-1].index - IDLE_EVENTS
         if idle := {key for key, last in self._last.items() if last < before and key not in self._others}:
             self._retired |= idle
             self._last = {key: last for key, last in self._last.items() if key not in idle}
             self.events = [event for event in self.events if event.key not in idle]
 
 
-def contradiction(experiment: Experiment, events: list[Event]) -> dict[str, Any] | None:
+def find_anomaly(experiment: Experiment, events: list[Event]) -> dict[str, Any] | None:
     """Returns the first anomaly as a control event, or None."""
     history = History(events)
     workloads = [plugins.load("workload", name) for name in experiment.workload]
-    with budgets(CHECKER_S, len(events), jobs=1) as budget:
+    with budgets(CHECKER_BUDGET_S, len(events), jobs=1) as budget:
         for result in workload_results(workloads, experiment, Recording(history), budget):
             if result.verdict is Verdict.INVALID and result.anomalies:
                 return _anomaly_event(result.checker, result.anomalies[0], history)
@@ -108,17 +108,17 @@ def _check_continuously(folder: RunFolder) -> dict[str, Any]:
     """Checks repeatedly until there is an event to report."""
     experiment = stored_experiment(folder.run())
     with folder.history_path.open("rb") as file:
-        tail = Growing(file)
+        tail = HistoryTail(file)
         while True:
             began_s = time.process_time()
             tail.read()
-            if tail.events and (found := contradiction(experiment, tail.events)):
+            if tail.events and (found := find_anomaly(experiment, tail.events)):
                 return found
             tail.forget()
-            if len(tail.events) > MOST_EVENTS:
+            if len(tail.events) > MAX_EVENTS:
                 text = "the history is too long to check during the run; it will be checked at the end"
                 return {"event": "unwatched", "text": text}
-            time.sleep(max(LEAST_WAIT_S, (time.process_time() - began_s) / SHARE))
+            time.sleep(max(MIN_WAIT_S, (time.process_time() - began_s) / CPU_SHARE))
 
 
 def _exit_with_parent() -> None:

@@ -16,7 +16,7 @@ from raftstorm.results.store import RunFolder
 log = logging.getLogger("raftstorm")
 
 
-async def watch(folder: RunFolder, publish: Callable[[Mapping[str, Any]], object]) -> None:
+async def run_online_checker(folder: RunFolder, publish: Callable[[Mapping[str, Any]], object]) -> None:
     """Publishes the checker's events until it exits or this task is cancelled."""
     try:
         process = await _start(folder)

@@ -220,7 +220,7 @@ def display(progress: Progress) -> Display:
 
 
 @contextmanager
-def redrawn(progress: Progress, output: Display) -> Iterator[None]:
+def refresh_in_background(progress: Progress, output: Display) -> Iterator[None]:
     """Refreshes the display from a thread while checkers run. Nothing else may use the display meanwhile."""
     ended = threading.Event()
 

@@ -14,30 +14,30 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from raftstorm.harness.serve import live_page, run_page
-from raftstorm.harness.serve.compare_page import comparison, courses
-from raftstorm.harness.serve.failure_pages import failures, one_failure
+from raftstorm.harness.serve.compare_page import compare_page, timelines
+from raftstorm.harness.serve.failure_pages import failure_list, failure_page
 from raftstorm.harness.serve.guards import Guard
-from raftstorm.harness.serve.nightly_pages import morning, nights, one_night
-from raftstorm.harness.serve.rendering import HERE, SHARED, rendered
+from raftstorm.harness.serve.nightly_pages import nightly_list, nightly_result, nightly_summary
+from raftstorm.harness.serve.rendering import HERE, SHARED, render
 from raftstorm.harness.serve.run_list import run_list
-from raftstorm.harness.serve.run_store import Missing, Shelf
+from raftstorm.harness.serve.run_store import NotFound, RunStore
 from raftstorm.results.errors import StoreError
 
 
 def application(
-    store: Shelf, *, names: Collection[str] = (), token: str | None = None, own_names: Collection[str] = ()
+    store: RunStore, *, names: Collection[str] = (), token: str | None = None, own_names: Collection[str] = ()
 ) -> ASGIApp:
     app = Starlette(
         routes=[
             Route("/", run_list),
-            Route("/compare", comparison),
-            Route("/compare/courses", courses),
+            Route("/compare", compare_page),
+            Route("/compare/courses", timelines),
             *_run_routes("/runs/{run}"),
-            Route("/failures/", failures),
-            Route("/failures/one", one_failure),
-            Route("/nights/", nights),
-            Route("/nights/{night}/", one_night),
-            Route("/nights/{night}/index.html", morning),
+            Route("/failures/", failure_list),
+            Route("/failures/one", failure_page),
+            Route("/nights/", nightly_list),
+            Route("/nights/{night}/", nightly_result),
+            Route("/nights/{night}/index.html", nightly_summary),
             *_run_routes("/nights/{night}/{directory}/{run}"),
             Mount("/static/shared", StaticFiles(directory=SHARED)),
             Mount("/static", StaticFiles(directory=HERE / "static")),
@@ -52,11 +52,11 @@ def application(
 def _run_routes(prefix: str) -> list[Route]:
     return [
         Route(prefix, _with_slash),
-        Route(f"{prefix}/", live_page.one_run),
+        Route(f"{prefix}/", live_page.live_or_finished_run),
         Route(f"{prefix}/events", live_page.events),
         Route(f"{prefix}/report.html", run_page.report),
         Route(f"{prefix}/comments", run_page.comments),
-        Route(f"{prefix}/comments", run_page.comment, methods=["POST"]),
+        Route(f"{prefix}/comments", run_page.post_comment, methods=["POST"]),
     ]
 
 
@@ -66,11 +66,11 @@ def _with_slash(request: Request) -> Response:
 
 
 def _store_error(request: Request, error: Exception) -> Response:
-    status = HTTPStatus.NOT_FOUND if isinstance(error, Missing) else HTTPStatus.BAD_REQUEST
-    return rendered(request, "error.html.j2", status, message=str(error))
+    status = HTTPStatus.NOT_FOUND if isinstance(error, NotFound) else HTTPStatus.BAD_REQUEST
+    return render(request, "error.html.j2", status, message=str(error))
 
 
 def _http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     message = "Page not found." if error.status_code == HTTPStatus.NOT_FOUND else f"{error.detail}."
-    return rendered(request, "error.html.j2", error.status_code, message=message)
+    return render(request, "error.html.j2", error.status_code, message=message)

@@ -6,20 +6,20 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftstorm.harness.serve.rendering import rendered
-from raftstorm.harness.serve.run_store import Shelf
+from raftstorm.harness.serve.rendering import render
+from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.results.compare import compare, load_compared_run
 from raftstorm.results.errors import StoreError
 from raftstorm.results.store import RunFolder
 
 
-def comparison(request: Request) -> Response:
+def compare_page(request: Request) -> Response:
     one, other = (load_compared_run(folder) for folder in _selected_runs(request))
     locations = request.query_params.getlist("run")
-    return rendered(request, "compare.html.j2", sides=(one, other), locations=locations, parts=compare(one, other))
+    return render(request, "compare.html.j2", sides=(one, other), locations=locations, parts=compare(one, other))
 
 
-def courses(request: Request) -> Response:
+def timelines(request: Request) -> Response:
     """Returns both timelines as JSON. The page loads them separately because they require the full histories."""
     from raftstorm.results.compare.timeline import timeline_data
 
@@ -28,8 +28,8 @@ def courses(request: Request) -> Response:
 
 
 def _selected_runs(request: Request) -> tuple[RunFolder, RunFolder]:
-    store: Shelf = request.app.state.store
+    store: RunStore = request.app.state.store
     locations = request.query_params.getlist("run")
     if len(locations) != 2:
         raise StoreError("Select exactly two runs to compare.")
-    return store.asked(locations[0]), store.asked(locations[1])
+    return store.locate(locations[0]), store.locate(locations[1])

@@ -10,21 +10,21 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftstorm.harness.serve.rendering import rendered
+from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
-from raftstorm.harness.serve.run_store import Missing, Shelf
+from raftstorm.harness.serve.run_store import NotFound, RunStore
 from raftstorm.results.failure import Failure
-from raftstorm.results.index import Filters, Known
+from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly.history import FailureHistory, failure_histories
 
-MOST_RUNS: Final = 200
+MAX_RUNS: Final = 200
 
 
-class Seen(NamedTuple):
+class Occurrences(NamedTuple):
     """A failure's occurrences in individual runs, nightly runs, or both."""
 
     failure: Failure
-    runs: Known | None
+    runs: FailureStats | None
     nights: FailureHistory | None
 
     @property
@@ -49,39 +49,41 @@ class Seen(NamedTuple):
         return urlencode(msgspec.structs.asdict(self.failure))
 
     @property
-    def _sources(self) -> list[Known | FailureHistory]:
+    def _sources(self) -> list[FailureStats | FailureHistory]:
         return [one for one in (self.runs, self.nights) if one is not None]
 
 
 class Group(NamedTuple):
     """The failures of one system that violate the same invariant."""
 
-    clearest: Seen
-    others: list[Seen]
+    clearest: Occurrences
+    others: list[Occurrences]
 
 
-def failures(request: Request) -> Response:
-    store: Shelf = request.app.state.store
+def failure_list(request: Request) -> Response:
+    store: RunStore = request.app.state.store
     with store.index() as index:
         in_runs = index.failures()
-    return rendered(
-        request, "failures.html.j2", groups=_group_by_invariant(_merge(in_runs, failure_histories(store.all_nights())))
+    return render(
+        request,
+        "failures.html.j2",
+        groups=_group_by_invariant(_merge(in_runs, failure_histories(store.nightly_results()))),
     )
 
 
-def one_failure(request: Request) -> Response:
-    store: Shelf = request.app.state.store
+def failure_page(request: Request) -> Response:
+    store: RunStore = request.app.state.store
     query = request.query_params
     failure = Failure(*(query.get(name, "") for name in Failure.__struct_fields__))
     filters = Filters(system=failure.system, rule=failure.rule or failure.kind)
     with store.index() as index:
         in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]
-        names = {name for one in in_runs for name in one.runs[-MOST_RUNS:]}
+        names = {name for one in in_runs for name in one.runs[-MAX_RUNS:]}
         found = [run for run in index.runs(filters) if run.name in names][::-1]
-    seen = _merge(in_runs, [one for one in failure_histories(store.all_nights()) if one.failure == failure])
+    seen = _merge(in_runs, [one for one in failure_histories(store.nightly_results()) if one.failure == failure])
     if not seen:
-        raise Missing("No run has shown this failure.")
-    return rendered(
+        raise NotFound("No run has shown this failure.")
+    return render(
         request,
         "failure.html.j2",
         seen=seen[0],
@@ -93,18 +95,20 @@ def one_failure(request: Request) -> Response:
     )
 
 
-def _group_by_invariant(seen: Sequence[Seen]) -> list[Group]:
+def _group_by_invariant(seen: Sequence[Occurrences]) -> list[Group]:
     """Groups failures by invariant, if known. The most frequent one leads, and client-visible ones win ties."""
-    groups: dict[object, list[Seen]] = {}
+    groups: dict[object, list[Occurrences]] = {}
     for one in seen:
         groups.setdefault((one.failure.system, one.failure.rule) if one.failure.rule else one.failure, []).append(one)
     ranked = [sorted(own, key=lambda one: (-one.times, not one.failure.workload)) for own in groups.values()]
     return [Group(first, others) for first, *others in ranked]
 
 
-def _merge(in_runs: Sequence[Known], in_nights: Sequence[FailureHistory]) -> list[Seen]:
+def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory]) -> list[Occurrences]:
     """Merges the occurrences from both sources, most recent first."""
     runs = {one.failure: one for one in in_runs}
     nights = {one.failure: one for one in in_nights}
-    both = [Seen(failure, runs.get(failure), nights.get(failure)) for failure in [*dict.fromkeys([*runs, *nights])]]
+    both = [
+        Occurrences(failure, runs.get(failure), nights.get(failure)) for failure in [*dict.fromkeys([*runs, *nights])]
+    ]
     return sorted(both, key=lambda one: one.last_seen, reverse=True)

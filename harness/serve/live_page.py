@@ -16,22 +16,21 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.control_socket import NAME
+from raftstorm.harness.live.control_socket import SOCKET_NAME
 from raftstorm.harness.live.screen.connection import Connection
-from raftstorm.harness.serve.rendering import rendered
-from raftstorm.harness.serve.run_page import folder
-from raftstorm.harness.serve.run_page import one_run as finished_run_page
-from raftstorm.results.index.entry import read
+from raftstorm.harness.serve.rendering import render
+from raftstorm.harness.serve.run_page import finished_run, requested_run
+from raftstorm.results.index.entry import read_entry
 from raftstorm.results.store import RunFolder
 
-WRITTEN_S: Final = 15.0
+WRITE_TIMEOUT_S: Final = 15.0
 """A run in progress writes every second, so it is considered dead after this long."""
-JUDGED_S: Final = 600.0
+CHECK_TIMEOUT_S: Final = 600.0
 """While a run is being checked it writes nothing, but still has its control socket."""
-SIGN_OF_LIFE_S: Final = 10.0
+KEEPALIVE_S: Final = 10.0
 
 
-def is_going_on(run: RunFolder) -> bool:
+def is_running(run: RunFolder) -> bool:
     """Decides from file times: the run may be on another machine, and connecting would reset its idle timeout."""
     files = (run.history_path, run.status_path, run.path / "run.json")
     if (run.path / "verdict.json").exists():
@@ -40,20 +39,20 @@ def is_going_on(run: RunFolder) -> bool:
     for file in files:
         with suppress(OSError):
             written = max(written, file.stat().st_mtime)
-    return time.time() - written < (JUDGED_S if (run.path / NAME).exists() else WRITTEN_S)
+    return time.time() - written < (CHECK_TIMEOUT_S if (run.path / SOCKET_NAME).exists() else WRITE_TIMEOUT_S)
 
 
-def one_run(request: Request) -> Response:
-    run = folder(request)
-    if run.name != request.path_params["run"] or not is_going_on(run):
-        return finished_run_page(request)
-    return rendered(request, "live.html.j2", run=read(run).entry, has_socket=(run.path / NAME).exists())
+def live_or_finished_run(request: Request) -> Response:
+    run = requested_run(request)
+    if run.name != request.path_params["run"] or not is_running(run):
+        return finished_run(request)
+    return render(request, "live.html.j2", run=read_entry(run).entry, has_socket=(run.path / SOCKET_NAME).exists())
 
 
 async def events(request: Request) -> Response:
     """Forwards the control socket's events as server-sent events."""
     try:
-        connection = await Connection.to(folder(request).path)
+        connection = await Connection.open(requested_run(request).path)
     except RaftstormError as error:
         return Response(_encode_event({"event": "gone", "text": str(error)}), media_type="text/event-stream")
     headers = {"X-Accel-Buffering": "no"}  # disables response buffering in proxies
@@ -70,13 +69,13 @@ async def _stream_events(connection: Connection) -> AsyncIterator[bytes]:
 
     listening = asyncio.create_task(listen())
     try:
-        first = await connection.ask(["watch"])
+        first = await connection.request(["watch"])
         yield _encode_event({"event": "phase", "text": first["phase"]})
         for event in first["past"]:
             yield _encode_event(event)
         while True:
             try:
-                async with asyncio.timeout(SIGN_OF_LIFE_S):
+                async with asyncio.timeout(KEEPALIVE_S):
                     event = await queue.get()
             except TimeoutError:
                 yield b":\n\n"  # lets the server detect a closed connection

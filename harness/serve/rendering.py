@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse
 
 from raftstorm.results import report
+from raftstorm.results.plural import plural
 from raftstorm.results.report.formatting import SYMBOLS
 from raftstorm.results.report.untrusted_values import plain
 from raftstorm.results.sanitize import for_terminal
@@ -23,11 +24,11 @@ from raftstorm.results.template_cache import TemplateCache
 HERE: Final = Path(__file__).parent
 SHARED: Final = Path(report.__file__).parent / "shared"
 """The styles and timeline scripts shared with reports."""
-LONGEST: Final = 300
+MAX_TEXT: Final = 300
 """The maximum length of a text in a list, which shows two lines of it."""
 
 
-def rendered(request: Request, template: str, status: int = 200, **values: Any) -> HTMLResponse:
+def render(request: Request, template: str, status: int = 200, **values: Any) -> HTMLResponse:
     """Renders a template. Its variable `up` is the relative path to the site root."""
     up = "../" * (request.url.path.count("/") - 1)
     return HTMLResponse(_environment().get_template(template).render(up=up, **values), status)
@@ -43,19 +44,19 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters |= {"plain": plain, "lines": for_terminal, "time": moment}
-    environment.globals |= {"symbols": SYMBOLS, "highlight": marked}
+    environment.filters |= {"plain": plain, "lines": for_terminal, "time": format_time}
+    environment.globals |= {"symbols": SYMBOLS, "highlight": highlight, "plural": plural}
     return environment
 
 
-def moment(time: str) -> str:
+def format_time(time: str) -> str:
     """Formats an ISO 8601 time as 2026-12-24 18:05."""
     return plain(time[:16].replace("T", " "), 16)
 
 
-def marked(text: str, words: Sequence[str]) -> Markup:
+def highlight(text: str, words: Sequence[str]) -> Markup:
     """Escapes the text and marks the search terms in it."""
-    text = plain(text, LONGEST)
+    text = plain(text, MAX_TEXT)
     if not words:
         return escape(text)
     parts, end = [], 0

@@ -15,31 +15,31 @@ from raftstorm.results.errors import StoreError
 from raftstorm.results.index import Filters
 
 FILTERS: Final = ("text", "system", "workload", "place", "verdict", "rule", "commit", "since", "until")
-LARGEST_FORM: Final = 256 * 1024
-AROUND_S: Final = 0.5
+MAX_FORM_BYTES: Final = 256 * 1024
+MARGIN_S: Final = 0.5
 """The margin shown around a comment that is pinned to a single instant."""
 _TIME_RANGE: Final = re.compile(r"(\d+(?:\.\d+)?)(?:-(\d+(?:\.\d+)?))?")
 
 
-def filters(query: Mapping[str, str]) -> Filters:
+def parse_filters(query: Mapping[str, str]) -> Filters:
     """Reads the filters from a query string, ignoring empty ones."""
     given = {name: value for name in FILTERS if (value := query.get(name, "").strip())}
     seed = query.get("seed", "").strip()
     return Filters(**given, seed=int(seed) if re.fullmatch(r"-?\d{1,18}", seed) else None)
 
 
-def address(filters: Filters, **others: str | int) -> str:
+def query_string(filters: Filters, **others: str | int) -> str:
     given = {name: getattr(filters, name) for name in (*FILTERS, "seed") if getattr(filters, name) not in (None, "")}
     return f"?{urlencode(given | others)}" if given or others else "?"
 
 
-async def form(request: Request) -> dict[str, str]:
+async def read_form(request: Request) -> dict[str, str]:
     """Returns the fields of a posted form. Raises StoreError if it is too large or malformed."""
     body = b""
     async for part in request.stream():
         body += part
-        if len(body) > LARGEST_FORM:
-            raise StoreError(f"The form exceeds {LARGEST_FORM // 1024} KiB.")
+        if len(body) > MAX_FORM_BYTES:
+            raise StoreError(f"The form exceeds {MAX_FORM_BYTES // 1024} KiB.")
     try:
         fields = parse_qs(body.decode(), keep_blank_values=True, errors="strict", max_num_fields=20)
     except ValueError as error:
@@ -53,7 +53,7 @@ class Pin(NamedTuple):
     operation: int | None = None
 
 
-def pin(fields: Mapping[str, str]) -> Pin:
+def parse_pin(fields: Mapping[str, str]) -> Pin:
     """Parses a time ("61.7" or "61.70-61.82") and an operation index. Raises StoreError."""
     time, operation = (fields.get(name, "").strip() for name in ("t", "op"))
     time_range = _TIME_RANGE.fullmatch(time)
@@ -69,13 +69,13 @@ def pin(fields: Mapping[str, str]) -> Pin:
     )
 
 
-def place(comment: Comment) -> str:
+def pin_fragment(comment: Comment) -> str:
     """Returns the report's URL fragment for a comment's pin, such as t=61.70-61.82&op=9947."""
     parts = []
     if comment.from_s is not None and math.isfinite(comment.from_s):
         begin, end = comment.from_s, comment.to_s
         if end is None:
-            begin, end = max(0, begin - AROUND_S), begin + AROUND_S
+            begin, end = max(0, begin - MARGIN_S), begin + MARGIN_S
         parts.append(f"t={begin:.9g}-{end:.9g}")
     if comment.operation is not None:
         parts.append(f"op={comment.operation}")

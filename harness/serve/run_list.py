@@ -11,16 +11,16 @@ from starlette.responses import Response
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.serve import request_params
-from raftstorm.harness.serve.live_page import is_going_on
-from raftstorm.harness.serve.rendering import rendered
-from raftstorm.harness.serve.run_store import Shelf
+from raftstorm.harness.serve.live_page import is_running
+from raftstorm.harness.serve.rendering import render
+from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.results.failure import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
 from raftstorm.results.store import RunFolder
 
-AT_ONCE: Final = 60
-MOST_TOLD: Final = 2
+PAGE_SIZE: Final = 60
+MAX_FAILURES: Final = 2
 
 
 class Row(NamedTuple):
@@ -32,26 +32,28 @@ class Row(NamedTuple):
 
 def run_list(request: Request) -> Response:
     """Renders the page, or only the table rows from offset `part` if that parameter is given."""
-    store: Shelf = request.app.state.store
-    filters = request_params.filters(request.query_params)
+    store: RunStore = request.app.state.store
+    filters = request_params.parse_filters(request.query_params)
     part = request.query_params.get("part", "")
     skip = int(part) if part.isdecimal() and len(part) < 10 else 0
     with store.index() as index:
-        found = index.runs(filters, newest=AT_ONCE, skip=skip)[::-1]
+        found = index.runs(filters, newest=PAGE_SIZE, skip=skip)[::-1]
         counts = index.counts(filters)
         choices = {} if part else index.choices()
         is_empty = not found and not index.counts()
-    return rendered(
+    return render(
         request,
         "rows.html.j2" if part else "runs.html.j2",
         rows=rows(store, found, filters),
         words=terms(filters.text),
         counts=counts,
-        only={verdict.value: request_params.address(replace(filters, verdict=verdict.value)) for verdict in Verdict},
+        only={
+            verdict.value: request_params.query_string(replace(filters, verdict=verdict.value)) for verdict in Verdict
+        },
         total=counts.total(),
         shown=skip + len(found),
         first=skip == 0,
-        more=request_params.address(filters, part=skip + len(found)),
+        more=request_params.query_string(filters, part=skip + len(found)),
         filters=filters,
         choices=choices,
         options=options,
@@ -60,14 +62,13 @@ def run_list(request: Request) -> Response:
     )
 
 
-def rows(store: Shelf, found: Iterable[Entry], filters: Filters) -> list[Row]:
+def rows(store: RunStore, found: Iterable[Entry], filters: Filters) -> list[Row]:
     words = terms(filters.text)
     return [
         Row(
             run,
             _best_matches(run, words, filters),
-            run.verdict is None
-            and is_going_on(RunFolder((store.nights if "/" in run.name else store.runs) / run.name)),
+            run.verdict is None and is_running(RunFolder((store.nights if "/" in run.name else store.runs) / run.name)),
         )
         for run in found
     ]
@@ -79,7 +80,7 @@ def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[Observ
         rule = filters.rule in (None, seen.failure.rule, seen.failure.kind)
         return not rule, -sum(word.lower() in text for word in words)
 
-    return sorted(run.failures, key=rank)[:MOST_TOLD]
+    return sorted(run.failures, key=rank)[:MAX_FAILURES]
 
 
 def options(choices: dict[str, list[str]], name: str, chosen: str | None) -> list[str]:

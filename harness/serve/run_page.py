@@ -13,11 +13,11 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from raftstorm.harness.serve import request_params
-from raftstorm.harness.serve.rendering import HERE, rendered
-from raftstorm.harness.serve.run_store import Shelf, content
+from raftstorm.harness.serve.rendering import HERE, render
+from raftstorm.harness.serve.run_store import RunStore, read_file
 from raftstorm.results.comments import add_comment, read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.index.entry import read
+from raftstorm.results.index.entry import read_entry
 from raftstorm.results.store import RunFolder
 
 REPORT_POLICY: Final = (
@@ -26,18 +26,18 @@ REPORT_POLICY: Final = (
     "frame-ancestors 'self'"
 )
 HEAD: Final = b"<head>"
-LOOKED_AT: Final = 4096
+HEAD_SEARCH_BYTES: Final = 4096
 
 
-def folder(request: Request) -> RunFolder:
+def requested_run(request: Request) -> RunFolder:
     """Returns the run named in the URL. Raises NotFound."""
-    store: Shelf = request.app.state.store
+    store: RunStore = request.app.state.store
     name, night = request.path_params["run"], request.path_params.get("night")
-    return store.run(name) if night is None else store.run_of_night(night, request.path_params["directory"], name)
+    return store.run(name) if night is None else store.nightly_run(night, request.path_params["directory"], name)
 
 
-def one_run(request: Request) -> Response:
-    run = folder(request)
+def finished_run(request: Request) -> Response:
+    run = requested_run(request)
     if run.name != request.path_params["run"]:  # latest
         return RedirectResponse(f"../{run.name}/", 302)
     return _page(request, run, "run.html.j2")
@@ -45,23 +45,23 @@ def one_run(request: Request) -> Response:
 
 def comments(request: Request) -> Response:
     """Returns only the comments, for the page's periodic refresh."""
-    return _page(request, folder(request), "comments.html.j2")
+    return _page(request, requested_run(request), "comments.html.j2")
 
 
-async def comment(request: Request) -> Response:
-    fields = await request_params.form(request)
-    pin = request_params.pin(fields)
-    add_comment(folder(request).path, fields.get("text", ""), by=fields.get("by", ""), **pin._asdict())
+async def post_comment(request: Request) -> Response:
+    fields = await request_params.read_form(request)
+    pin = request_params.parse_pin(fields)
+    add_comment(requested_run(request).path, fields.get("text", ""), by=fields.get("by", ""), **pin._asdict())
     return RedirectResponse("comments" if "part" in fields else "./", 303)
 
 
 def _page(request: Request, run: RunFolder, template: str) -> Response:
-    pinned_comments = [(one, request_params.place(one)) for one in read_comments(run.path)]
+    pinned_comments = [(one, request_params.pin_fragment(one)) for one in read_comments(run.path)]
     parents = [request.path_params[name] for name in ("night", "directory") if name in request.path_params]
-    return rendered(
+    return render(
         request,
         template,
-        run=read(run).entry,
+        run=read_entry(run).entry,
         pinned_comments=pinned_comments,
         location="/".join([*parents, run.name]),
     )
@@ -69,10 +69,10 @@ def _page(request: Request, run: RunFolder, template: str) -> Response:
 
 def report(request: Request) -> Response:
     """Serves the stored report, or renders one if the run has none yet."""
-    run = folder(request)
-    page = content(run.path, run.report_path.name) or _render_report(run)
-    before, head, rest = page[:LOOKED_AT].partition(HEAD)
-    html = b"".join([before, head, _bridge(), rest, page[LOOKED_AT:]]) if head else page
+    run = requested_run(request)
+    page = read_file(run.path, run.report_path.name) or _render_report(run)
+    before, head, rest = page[:HEAD_SEARCH_BYTES].partition(HEAD)
+    html = b"".join([before, head, _bridge(), rest, page[HEAD_SEARCH_BYTES:]]) if head else page
     return HTMLResponse(html, headers={"Content-Security-Policy": REPORT_POLICY})
 
 

@@ -15,16 +15,16 @@ from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
 from raftstorm.results.store import LATEST, RunFolder, is_run, list_runs
 
-FRESH_S: Final = 1.0
-PATIENCE_S: Final = 0.3
+REFRESH_INTERVAL_S: Final = 1.0
+UPDATE_TIMEOUT_S: Final = 0.3
 """How long a search waits for an index update before it uses slightly stale data."""
 
 
-class Missing(StoreError):
+class NotFound(StoreError):
     """The requested run, result or failure does not exist."""
 
 
-class Shelf:
+class RunStore:
     def __init__(self, runs: Path, nights: Path) -> None:
         self.runs = runs
         self.nights = nights
@@ -41,9 +41,9 @@ class Shelf:
             yield index
 
     def _refresh(self) -> None:
-        if self._reading is None or (self._reading.done() and time.monotonic() - self._read_at > FRESH_S):
+        if self._reading is None or (self._reading.done() and time.monotonic() - self._read_at > REFRESH_INTERVAL_S):
             self._reading = self._reader.submit(self._update)
-        wait([self._reading], PATIENCE_S)
+        wait([self._reading], UPDATE_TIMEOUT_S)
 
     def _update(self) -> None:
         with Index(self.runs, nightly=self.nights) as index:
@@ -55,20 +55,20 @@ class Shelf:
             return runs[-1]
         return _run(self.runs, name)
 
-    def asked(self, location: str) -> RunFolder:
+    def locate(self, location: str) -> RunFolder:
         """Finds a run by NAME, or a nightly run by RESULT/SUBDIRECTORY/NAME. Raises NotFound."""
         night, _, rest = location.partition("/")
-        return self.run_of_night(night, *rest.split("/", 1)) if "/" in rest else self.run(location)
+        return self.nightly_run(night, *rest.split("/", 1)) if "/" in rest else self.run(location)
 
-    def run_of_night(self, night: str, directory: str, name: str) -> RunFolder:
+    def nightly_run(self, night: str, directory: str, name: str) -> RunFolder:
         """Finds a nightly run. A copy in failures/ resolves to its original, so that they share comments."""
-        folder = self.night(night)
+        folder = self.nightly_folder(night)
         if directory not in NIGHTLY_RUN_DIRECTORIES or (folder / directory).is_symlink():
-            raise Missing(f"The nightly result {night} has no runs in {directory!r}.")
+            raise NotFound(f"The nightly result {night} has no runs in {directory!r}.")
         is_copy = directory == "failures" and _subdirectory(folder, "runs") and _subdirectory(folder / "runs", name)
         return _run(folder / ("runs" if is_copy else directory), name)
 
-    def all_nights(self) -> list[NightlyResult]:
+    def nightly_results(self) -> list[NightlyResult]:
         """Returns the readable nightly results, oldest first. Unchanged journals are cached."""
         read: dict[Path, tuple[object, NightlyResult]] = {}
         for folder in sorted(self.nights.iterdir()) if self.nights.is_dir() else []:
@@ -81,9 +81,9 @@ class Shelf:
         self._nights = read
         return sorted((night for _, night in read.values() if night.runs), key=lambda night: night.began)
 
-    def night(self, name: str) -> Path:
+    def nightly_folder(self, name: str) -> Path:
         if (folder := _subdirectory(self.nights, name)) is None:
-            raise Missing(f"There is no nightly result {name!r}.")
+            raise NotFound(f"There is no nightly result {name!r}.")
         return folder
 
 
@@ -98,7 +98,7 @@ def _stamp(file: Path) -> tuple[int, int] | None:
 def _run(root: Path, name: str) -> RunFolder:
     folder = _subdirectory(root, name)
     if folder is None or not is_run(folder):
-        raise Missing(f"There is no run {name!r}.")
+        raise NotFound(f"There is no run {name!r}.")
     return RunFolder(folder)
 
 
@@ -113,7 +113,7 @@ def _subdirectory(root: Path, name: str) -> Path | None:
         return None
 
 
-def content(folder: Path, name: str) -> bytes | None:
+def read_file(folder: Path, name: str) -> bytes | None:
     """Reads a file from an untrusted directory. Returns None if it is missing or links outside."""
     path = folder / name
     try:

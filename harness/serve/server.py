@@ -14,9 +14,9 @@ import uvicorn
 
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.serve.app import application
-from raftstorm.harness.serve.run_store import Shelf
+from raftstorm.harness.serve.run_store import RunStore
 
-HANG_UP_S: Final = 1
+SHUTDOWN_TIMEOUT_S: Final = 1
 """Keeps shutdown short, since live pages never close their connections."""
 
 
@@ -30,13 +30,13 @@ def listen(host: str, port: int) -> socket.socket:
         raise CannotRun(f"Cannot listen on {host}, port {port}: {error}.") from error
 
 
-def is_loopback(listening: socket.socket) -> bool:
-    return ipaddress.ip_address(listening.getsockname()[0]).is_loopback
+def is_loopback(listener: socket.socket) -> bool:
+    return ipaddress.ip_address(listener.getsockname()[0]).is_loopback
 
 
 def serve(
-    listening: socket.socket,
-    store: Shelf,
+    listener: socket.socket,
+    store: RunStore,
     *,
     host: str,
     names: Collection[str],
@@ -46,9 +46,9 @@ def serve(
     """Serves until Ctrl-C. Generates a token if none is given and other machines can connect."""
     if token is not None and not token.strip():
         raise BadInput("The token must not be empty.")
-    if token is None and not is_loopback(listening):
+    if token is None and not is_loopback(listener):
         token = secrets.token_urlsafe(24)
-    echo(f"{link(host, listening.getsockname()[1], token)}   (press Ctrl-C to stop)")
+    echo(f"{link(host, listener.getsockname()[1], token)}   (press Ctrl-C to stop)")
     app = application(store, names=names, own_names=[host, socket.gethostname()], token=token)
     config = uvicorn.Config(
         app,
@@ -58,10 +58,10 @@ def serve(
         access_log=False,
         server_header=False,
         proxy_headers=False,
-        timeout_graceful_shutdown=HANG_UP_S,
+        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_S,
     )
     with suppress(KeyboardInterrupt):
-        uvicorn.Server(config).run(sockets=[listening])
+        uvicorn.Server(config).run(sockets=[listener])
 
 
 def link(host: str, port: int, token: str | None) -> str:

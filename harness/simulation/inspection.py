@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.details import role_of, roles
-from raftstorm.harness.run.steering.parser import unknown
+from raftstorm.harness.run.steering.parser import unknown_word
 from raftstorm.harness.simulation.bundled.commands import describe_command
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.in_flight import InFlightMessages
@@ -25,7 +25,7 @@ def resolve_node(cluster: SimulatedCluster, word: str) -> str:
     if word in names:
         return word
     if word not in roles(names):
-        raise unknown(word, [*names, *roles(names)])
+        raise unknown_word(word, [*names, *roles(names)])
     if cluster.leader is None:
         raise BadInput(f"Cannot resolve {word!r}: there is no leader at the moment.")
     return next(name for name in names if role_of(name, cluster.leader.name, names) == word)

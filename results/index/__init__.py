@@ -15,6 +15,6 @@ The index can be deleted at any time. It is rebuilt if it is missing, damaged or
 
 from raftstorm.results.index.entry import Entry
 from raftstorm.results.index.index import Index
-from raftstorm.results.index.query import Filters, Known
+from raftstorm.results.index.query import FailureStats, Filters
 
-__all__ = ["Entry", "Filters", "Index", "Known"]
+__all__ = ["Entry", "FailureStats", "Filters", "Index"]

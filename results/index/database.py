@@ -24,7 +24,7 @@ from raftstorm.results.store import make_folder
 
 FORMAT: Final = 6
 """Increment this whenever SCHEMA or the data extracted by entry.py changes."""
-PATIENCE_S: Final = 60.0
+BUSY_TIMEOUT_S: Final = 60.0
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 TRIGRAM_TABLE: Final = "CREATE VIRTUAL TABLE {} USING fts5 (text, tokenize = 'trigram')"
 PLAIN_TABLE: Final = "CREATE TABLE {} (id INTEGER PRIMARY KEY, text TEXT)"
@@ -96,7 +96,7 @@ class Database:
             yield self._checked_connection()
 
     @contextmanager
-    def alone(self) -> Iterator[None]:
+    def write_lock(self) -> Iterator[None]:
         """Holds the write lock, waiting for other writers first."""
         try:
             with (self.folder / "lock").open("w") as file:
@@ -106,7 +106,7 @@ class Database:
             raise StoreError(f"The index {self.path} cannot be written: {error.strerror}.") from error
 
     @contextmanager
-    def anew(self) -> Iterator[sqlite3.Connection]:
+    def rebuilding(self) -> Iterator[sqlite3.Connection]:
         """Empties the database for the caller to fill, under the write lock. It counts as damaged until then."""
         self._truncate()
         with self._translate_errors():
@@ -119,7 +119,7 @@ class Database:
     def _connect(self) -> sqlite3.Connection:
         make_folder(self.folder)
         with self._translate_errors():
-            return sqlite3.connect(self.path, timeout=PATIENCE_S, isolation_level=None)
+            return sqlite3.connect(self.path, timeout=BUSY_TIMEOUT_S, isolation_level=None)
 
     def _reconnect(self) -> None:
         """Drops SQLite's page cache, which relies on change counters that restart when the file is truncated."""
@@ -147,7 +147,7 @@ class Database:
             raise StoreError(f"The index {self.path} cannot be used: {error}.") from error
 
 
-class Passing(Database):
+class InMemoryDatabase(Database):
     """An in-memory index, so that runs can still be listed when the disk is full."""
 
     def __init__(self) -> None:
@@ -155,7 +155,7 @@ class Passing(Database):
         self._connection = sqlite3.connect(self.path, isolation_level=None)
 
     @contextmanager
-    def alone(self) -> Iterator[None]:
+    def write_lock(self) -> Iterator[None]:
         yield
 
     def _reconnect(self) -> None:

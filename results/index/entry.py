@@ -22,11 +22,11 @@ from raftstorm.results.store import RunFolder, created_ns
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"
-MOST_TEXTS: Final = 50
+MAX_TEXTS: Final = 50
 """The number of anomaly descriptions indexed for each failure in a run."""
 
 
-class Why(msgspec.Struct, frozen=True, gc=False):
+class IndexedCause(msgspec.Struct, frozen=True, gc=False):
     """The violated invariant, if known, and a one-sentence explanation."""
 
     rule: str = ""
@@ -56,14 +56,14 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     metrics: dict[str, float] = {}
     failures: tuple[ObservedFailure, ...] = ()
     comments: int = 0
-    cause: Why | None = None
+    cause: IndexedCause | None = None
 
     @property
     def is_readable(self) -> bool:
         return self.why_none is None or not self.why_none.startswith(UNREADABLE)
 
 
-class Read(NamedTuple):
+class IndexedRun(NamedTuple):
     """An entry together with its search text."""
 
     entry: Entry
@@ -74,50 +74,50 @@ class Read(NamedTuple):
     """The run's name, bug, cause and comments."""
 
 
-class Options(msgspec.Struct):
+class _OptionFields(msgspec.Struct):
     workload: list[str] = []
     system: str = "raft"
     cluster: str = ""
     bug: str | None = None
 
 
-class Told(msgspec.Struct):
+class _RunFields(msgspec.Struct):
     """The indexed fields of run.json."""
 
     created: str | None = None
     seed: int | None = None
-    options: Options = msgspec.field(default_factory=Options)
+    options: _OptionFields = msgspec.field(default_factory=_OptionFields)
     tested: Revision = Revision()
 
 
-class Counts(msgspec.Struct):
+class _CountFields(msgspec.Struct):
     total: int
 
 
-class Judged(msgspec.Struct):
+class _VerdictFields(msgspec.Struct):
     """The indexed fields of verdict.json."""
 
     verdict: Verdict
-    operations: Counts
+    operations: _CountFields
     interrupted: Any = None
 
 
-def read(folder: RunFolder) -> Read:
+def read_entry(folder: RunFolder) -> IndexedRun:
     """Reads a run directory. An unreadable run yields an entry with the reason instead of raising."""
     entry, anomaly_text, causes = _read_files(folder)
     comments = read_comments(folder.path)
-    cause = entry.cause or Why()
+    cause = entry.cause or IndexedCause()
     words = [entry.name, entry.bug or "", cause.rule, cause.text, *(f"{each.by} {each.text}" for each in comments)]
     run_text = "\n".join(printable(" ".join(word.split())) for word in words if word)
-    return Read(msgspec.structs.replace(entry, comments=len(comments)), anomaly_text, causes, run_text)
+    return IndexedRun(msgspec.structs.replace(entry, comments=len(comments)), anomaly_text, causes, run_text)
 
 
 def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str]]:
     created = f"{datetime.fromtimestamp(created_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
         run, verdict = folder.run(), folder.verdict()
-        metadata = _convert("run.json", run, Told)
-        result = None if verdict is None else _convert("verdict.json", verdict, Judged)
+        metadata = _convert("run.json", run, _RunFields)
+        result = None if verdict is None else _convert("verdict.json", verdict, _VerdictFields)
     except StoreError as error:
         return Entry(name=folder.name, created=created, why_none=f"{UNREADABLE}: {error}"), {}, {}
     entry = Entry(
@@ -143,7 +143,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         metrics=extract_metrics(verdict),
         failures=tuple(ObservedFailure(found, texts[0]) for found, texts in texts_by.items()),
     )
-    words = {found: "\n".join([_names(found), *texts[:MOST_TEXTS]]) for found, texts in texts_by.items()}
+    words = {found: "\n".join([_names(found), *texts[:MAX_TEXTS]]) for found, texts in texts_by.items()}
     return checked, words, _causes(entry.system, verdict)
 
 
@@ -158,8 +158,8 @@ def _causes(system: str, verdict: Mapping[str, Any]) -> dict[Failure, str]:
     return found
 
 
-def _cause(verdict: Mapping[str, Any]) -> Why | None:
-    return next((Why(plain(cause.rule, 80), plain(cause.text, 1200)) for cause in stored(verdict) or ()), None)
+def _cause(verdict: Mapping[str, Any]) -> IndexedCause | None:
+    return next((IndexedCause(plain(cause.rule, 80), plain(cause.text, 1200)) for cause in stored(verdict) or ()), None)
 
 
 def _names(found: Failure) -> str:
@@ -172,9 +172,9 @@ def _convert(name: str, content: dict[str, Any], schema: type[FILE]) -> FILE:
     try:
         return msgspec.convert(content, schema)
     except msgspec.ValidationError as error:
-        raise StoreError(f"{name} does not fit: {describe_validation_error(error)}") from error
+        raise StoreError(f"{name} is malformed: {describe_validation_error(error)}") from error
 
 
 def _missing_verdict_reason(folder: RunFolder) -> str:
     """Explains a missing verdict. A killed run can still be checked if it recorded a history."""
-    return "not judged (raftstorm check)" if folder.history_path.exists() else "never began: nothing was recorded"
+    return "not checked (raftstorm check)" if folder.history_path.exists() else "never started: nothing was recorded"

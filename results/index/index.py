@@ -12,9 +12,9 @@ from typing import Final, Self, TypeVar
 from zlib import crc32
 
 from raftstorm.results.errors import StoreError
-from raftstorm.results.index.database import Damaged, Database, Passing
+from raftstorm.results.index.database import Damaged, Database, InMemoryDatabase
 from raftstorm.results.index.entry import Entry
-from raftstorm.results.index.query import Filters, Known, count_runs, find_choices, find_failures, find_runs
+from raftstorm.results.index.query import FailureStats, Filters, count_runs, find_choices, find_failures, find_runs
 from raftstorm.results.index.update import Progress, update
 
 T = TypeVar("T")
@@ -35,7 +35,7 @@ class Index:
         self._root = root
         self._nightly = nightly
         name = "runs" if nightly is None else f"runs-{crc32(bytes(nightly.resolve())):08x}"
-        self._database = Database(root, name) if kept else Passing()
+        self._database = Database(root, name) if kept else InMemoryDatabase()
 
     def __enter__(self) -> Self:
         return self
@@ -48,7 +48,7 @@ class Index:
 
     def update(self, progress: Progress = _no_progress) -> None:
         """Indexes new and changed runs, and drops removed ones."""
-        with self._database.alone():
+        with self._database.write_lock():
             try:
                 with self._database.writing() as connection:
                     update(connection, self._root, progress, self._nightly)
@@ -67,14 +67,14 @@ class Index:
         """Returns the values that occur for each filter."""
         return self._query(find_choices)
 
-    def failures(self, filters: Filters | None = None) -> list[Known]:
+    def failures(self, filters: Filters | None = None) -> list[FailureStats]:
         """Returns the failures of the matching runs, most recent first."""
         return self._query(lambda connection: find_failures(connection, filters or Filters()))
 
     def _query(self, query: Callable[[sqlite3.Connection], T]) -> T:
         with suppress(Damaged), self._database.reading() as connection:
             return query(connection)
-        with self._database.alone():  # another process may have been rebuilding it
+        with self._database.write_lock():  # another process may have been rebuilding it
             with suppress(Damaged), self._database.reading() as connection:
                 return query(connection)
             return self._rebuild_and_query(query, _no_progress)
@@ -82,7 +82,7 @@ class Index:
     def _rebuild_and_query(self, query: Callable[[sqlite3.Connection], T], progress: Progress) -> T:
         """Rebuilds the index and runs the query. Retries, since external damage does not respect the lock."""
         for _ in range(REBUILDS):
-            with suppress(Damaged), self._database.anew() as connection:
+            with suppress(Damaged), self._database.rebuilding() as connection:
                 update(connection, self._root, progress, self._nightly)
                 return query(connection)
         raise StoreError(f"The index {self._database.path} is damaged again: check the disk.")

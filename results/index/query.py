@@ -48,7 +48,7 @@ class Filters:
 
 
 @dataclass(frozen=True)
-class Known:
+class FailureStats:
     """The occurrences of one failure among the selected runs."""
 
     failure: Failure
@@ -112,7 +112,7 @@ def find_choices(connection: sqlite3.Connection) -> dict[str, list[str]]:
     return {name: sorted(values) for name, values in choices.items()}
 
 
-def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Known]:
+def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[FailureStats]:
     """Excludes nightly runs: usually only their failing directories are kept, which would distort the rates."""
     runs, failures = _runs(filters), _failures(filters)
     runs.add(_NOT_NIGHTLY)
@@ -130,9 +130,11 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Know
     return sorted(stats, key=lambda one: one.last_seen, reverse=True)
 
 
-def _failure_stats(failure: Failure, rows: Sequence[Sequence[Any]], conclusive: Counter[tuple[str, str]]) -> Known:
+def _failure_stats(
+    failure: Failure, rows: Sequence[Sequence[Any]], conclusive: Counter[tuple[str, str]]
+) -> FailureStats:
     _, _, _, _, _, texts, causes, names, times, seeds, commits = zip(*rows, strict=True)
-    return Known(
+    return FailureStats(
         failure,
         text=texts[-1],
         why=next(filter(None, reversed(causes)), ""),

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.results.index.entry import Read, read
+from raftstorm.results.index.entry import IndexedRun, read_entry
 from raftstorm.results.sanitize import to_json
 from raftstorm.results.store import RunFolder, is_run
 
@@ -73,7 +73,7 @@ def _folders(root: Path) -> dict[str, int]:
 
 def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tuple[str, Path, int]]) -> None:
     """Removes and adds runs in one transaction."""
-    runs = [(name, changed_ns, read(RunFolder(path))) for name, path, changed_ns in new]
+    runs = [(name, changed_ns, read_entry(RunFolder(path))) for name, path, changed_ns in new]
     connection.execute("BEGIN IMMEDIATE")
     try:
         for name in old:
@@ -87,7 +87,7 @@ def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tupl
         raise
 
 
-def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Read) -> None:
+def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: IndexedRun) -> None:
     """Inserts a run. An unreadable run is retried on every update, since its files may still be being copied."""
     entry = msgspec.structs.replace(run.entry, name=name)
     filterable = (

@@ -1,5 +1,5 @@
 "use strict";
-// The report's timeline: what is on it, the search over its operations, and the address of what is looked at.
+// The report's timeline: its tracks, the operation search, and the URL fragment for the current view.
 const Explorer = (() => {
   const { element, seconds, duration } = Raftstorm, $ = (id) => document.getElementById(id);
   const data = Raftstorm.read("history-data"), H = RunHistory(data), axis = TimeAxis(0, Math.max(data.end, 1) * 1.01);
@@ -8,8 +8,8 @@ const Explorer = (() => {
 
   const faults = data.faults.map((fault) => ({
     ...fault, tone: `kind-${fault.colour}`, names: [fault.name, fault.brief, `${fault.id} ${fault.kind}`, fault.id],
-    lines: [fault.name, `${seconds(fault.sure[0], 3)} to ${fault.lifted ? seconds(fault.sure[1], 3) : "the end: not seen lifted"}`,
-      ...(fault.lifted ? [`lifted for certain at ${seconds(fault.to, 3)}`] : [])],
+    lines: [fault.name, `${seconds(fault.sure[0], 3)} to ${fault.lifted ? seconds(fault.sure[1], 3) : "the end (healing not confirmed)"}`,
+      ...(fault.lifted ? [`healing confirmed at ${seconds(fault.to, 3)}`] : [])],
   }));
   const phases = data.phases.map((phase, k) => ({ ...phase, tone: k % 2 ? "line" : "fail", names: [phase.name] }));
   const clocks = data.nodes.flatMap((name, k) => data.offsets[name] ? [{ name, tone: NODE_TONES[k % 8], ...data.offsets[name] }] : []);
@@ -18,7 +18,7 @@ const Explorer = (() => {
   const tracks = [
     ...(phases.length ? [Tracks.spans("phase", phases, { most: 1 })] : []),
     Tracks.spans("faults", faults),
-    ...(data.curve ? [likely(data.curve)] : []),
+    ...(data.curve ? [probabilityTrack(data.curve)] : []),
     ...(data.roles.length ? [Tracks.nodes(data.nodes, data.roles)] : []),
     ...(data.timed ? [Tracks.latency(H), Tracks.throughput(H)] : []),
     Tracks.curves("clocks", clocks, offset),
@@ -45,14 +45,14 @@ const Explorer = (() => {
     chosen = list;
     operations.choose(list);
     $("chosen").replaceChildren(...list.slice(0, 20).map((i) => {
-      const fields = H.described(i).map(([name, text]) => element("div", {}, element("dt", { textContent: name }), element("dd", { textContent: `${text}` })));
+      const fields = H.describe(i).map(([name, text]) => element("div", {}, element("dt", { textContent: name }), element("dd", { textContent: `${text}` })));
       return element("dl", {}, ...fields);
     }));
     timeline.redraw();
     addressSoon();
   }
 
-  // As close as shows them with what is around them.
+  // Zooms to the operations, with a margin.
   function focusOn(list) {
     if (!list.length) return;
     const from = Math.min(...list.map((i) => H.call[i])), to = Math.max(...list.map((i) => H.end[i])), room = Math.max((to - from) * 0.4, 3000);
@@ -61,14 +61,14 @@ const Explorer = (() => {
     axis.show(from - room, to + room);
   }
 
-  // From elsewhere on the page, or from a link.
-  function come() {
+  // Scrolls the timeline into view.
+  function scrollToTimeline() {
     $("history").scrollIntoView();
-    see();
+    scrollToChosen();
   }
 
-  // The timeline may be higher than the window: scrolls as far as what was chosen can be seen, above its details.
-  function see() {
+  // The timeline may be taller than the window, so this scrolls the chosen operation into view.
+  function scrollToChosen() {
     if (!chosen.length) return;
     const row = timeline.canvas.getBoundingClientRect().top + timeline.topOf(operations) + operations.reveal(chosen[0]);
     const below = row + $("chosen").offsetHeight + 20 - innerHeight, above = row - 100;
@@ -92,14 +92,14 @@ const Explorer = (() => {
     table();
   }
 
-  // From one match to the next, or from one anomalous operation to the next if nothing is searched for. The view
+  // Moves to the next match, or to the next anomalous operation if there is no query. The view
   // keeps its width, unless it shows nearly everything.
   function step(by) {
     const list = matches ?? H.anomalous;
     if (!list.length) return;
     place = place < 0 ? (by > 0 ? 0 : list.length - 1) : (place + by + list.length) % list.length;
     goTo(list[place]);
-    see();
+    scrollToChosen();
     if (matches) report();
   }
 
@@ -113,17 +113,17 @@ const Explorer = (() => {
   function table() {
     if (!$("match-details").open) return;
     const list = matches ?? [], first = Math.max(0, Math.floor(Math.max(place, 0) / PAGE) * PAGE), shown = list.slice(first, first + PAGE);
-    const head = ["", "operation", "key", "process", "node", "called", "took", "outcome", "error"].map((name) => element("th", { textContent: name, scope: "col" }));
+    const head = ["", "operation", "key", "process", "node", "invoked", "took", "outcome", "error"].map((name) => element("th", { textContent: name, scope: "col" }));
     const body = shown.map((i, k) => {
       const button = element("button", { type: "button", textContent: "show", ariaLabel: `Show event ${H.index[i]}`, onclick: () => { place = first + k; goTo(i); report(); } });
       const cells = [H.label(i), H.word("key", i), data.process[i], H.word("node", i), seconds(H.call[i]), H.took[i] < 0 ? "" : duration(H.took[i]), data.outcomes[H.outcome[i]], H.word("error", i)];
       return element("tr", {}, element("td", {}, button), ...cells.map((cell) => element("td", { textContent: `${cell}` })));
     });
-    const note = element("p", { className: "soft", textContent: list.length ? `${first + 1} to ${first + shown.length} of ${list.length.toLocaleString("en")}` : "Nothing matches: type something into the search box." });
+    const note = element("p", { className: "soft", textContent: list.length ? `${first + 1} to ${first + shown.length} of ${list.length.toLocaleString("en")}` : "No matches. Type a query in the search box." });
     $("match-table").replaceChildren(note, element("table", {}, element("thead", {}, element("tr", {}, ...head)), element("tbody", {}, ...body)));
   }
 
-  // The address follows what is looked at, and is followed when it is opened or changed.
+  // Keeps the URL fragment and the view in sync, in both directions.
   let waiting = 0, ready = false;
   function addressSoon() { if (!ready) return; clearTimeout(waiting); waiting = setTimeout(writeAddress, 300); }
   function writeAddress() {
@@ -141,7 +141,7 @@ const Explorer = (() => {
     if (q !== undefined) { $("search").value = q; search(); }
     const list = (op ?? "").split(",").filter(Boolean).map(Number).map(H.byIndex).filter((i) => i >= 0);
     if (t) { if (list.length) operations.reveal(list[0]); pick(list); axis.show(...t); } else if (list.length) focusOn(list); else if (matches?.length) step(1);
-    come();
+    scrollToTimeline();
   }
 
   let typing = 0;
@@ -162,14 +162,14 @@ const Explorer = (() => {
   $("match-details").addEventListener("toggle", table);
   $("link").addEventListener("click", () => { writeAddress(); Raftstorm.copy(location.href, $("link")); });
 
-  // From an anomaly, a cause or a fault to its place on the timeline.
+  // Handles links from anomalies, causes and faults to the timeline.
   document.addEventListener("click", (event) => {
     const jump = event.target.closest("[data-jump]"), span = event.target.closest("[data-span]");
     if (!jump && !span) return;
     event.preventDefault();
     if (jump) focusOn(jump.dataset.jump.split(",").map(Number).map(H.byIndex).filter((i) => i >= 0));
     else { const [from, to] = span.dataset.span.split(",").map(Number), room = (to - from) * 0.1 + 1000; axis.show(from - room, to + room); }
-    come();
+    scrollToTimeline();
     timeline.canvas.focus({ preventScroll: true });
   });
 

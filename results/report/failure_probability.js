@@ -1,10 +1,10 @@
 "use strict";
-// A track for a timeline: how likely the run's failure was from each moment on (`raftstorm pinpoint`). `curve`: { failure,
+// A timeline track with the failure probability over time, from `raftstorm pinpoint`. `curve` is { failure,
 // answer, points: [[time, came, tries]], step: [from, to] or null }.
-function likely(curve) {
+function probabilityTrack(curve) {
   const HEIGHT = 56, level = ([, came, tries], top) => top + HEIGHT - 6 - (tries ? came / tries : 0) * (HEIGHT - 12);
   return {
-    name: "had to fail", height: HEIGHT,
+    name: "fails again", height: HEIGHT,
     draw(pen, top) {
       for (const [share, text] of [[0, "never"], [1, "always"]]) {
         const y = level([0, share, 1], top);
@@ -27,7 +27,7 @@ function likely(curve) {
     about(time, y, near) {
       const [at, came, tries] = curve.points.reduce((best, point) => Math.abs(point[0] - time) < Math.abs(best[0] - time) ? point : best);
       if (Math.abs(at - time) > 2 * near) return { lines: [curve.failure, curve.answer] };
-      return { lines: [`${curve.failure}: from ${Raftstorm.seconds(at, 3)} on, it came in ${came} of ${tries} tries`] };
+      return { lines: [`${curve.failure}: recurred in ${came} of ${tries} runs forked at ${Raftstorm.seconds(at, 3)}`] };
     },
   };
 }

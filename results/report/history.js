@@ -1,6 +1,6 @@
 "use strict";
-// A history in the browser: its columns as typed arrays, measures of it, the rows it is drawn in, and the search over it.
-// Times are microseconds of run time; operations are numbered from 0 by invocation. columns.py says what the columns are.
+// Decodes a history into typed arrays, and provides its statistics, row layout and search.
+// Times are microseconds of run time; operations are numbered from 0 by invocation. See history_columns.py for the encoding.
 function RunHistory(data) {
   const count = data.count, OK = 0;
   const TONES = ["read", "write", "cas", "txn", "other", "fail", "info"];  // colours, by kind or outcome
@@ -27,7 +27,7 @@ function RunHistory(data) {
   const kindOf = data.words.f.map((f) => { const kind = TONES.indexOf(f); return kind >= 0 && kind < 4 ? kind : 4; });
   const kinds = outcome.map((known, i) => known === OK ? kindOf[data.f[i]] ?? 4 : known === 1 ? 5 : 6);
 
-  // Latencies by their logarithm, 40 steps for a power of ten: fine enough for a picture, and quickly counted.
+  // Latencies are bucketed logarithmically, 40 buckets per decade, which makes quantiles cheap.
   const STEPS = 40, LEVELS = 9 * STEPS;
   const levels = Uint16Array.from(took, (time) => Math.min(Math.max(Math.floor(Math.log10(Math.max(time, 1)) * STEPS), 0), LEVELS - 1));
   const decades = (() => {
@@ -36,8 +36,8 @@ function RunHistory(data) {
     return low > high ? [3, 6] : [Math.floor(low / STEPS), Math.ceil((high + 1) / STEPS)];
   })();
 
-  // How many operations were answered in each step of a stretch of time, of which kind, and how long the successful ones
-  // had taken. Steps are multiples of their length, so that they stay what they are while the view moves.
+  // Counts completed operations by kind and latency in each time bucket. Buckets are aligned to multiples of their
+  // length, so that they do not change while the view is panned.
   function measured({ from, to }, step) {
     const first = Math.floor(from / step), size = Math.ceil(to / step) - first + 1;
     const counts = new Uint32Array(size * TONES.length), taken = new Uint16Array(size * LEVELS), good = new Uint32Array(size), all = new Uint32Array(size);
@@ -63,7 +63,7 @@ function RunHistory(data) {
     };
   }
 
-  // Those answered in a stretch of time, or null if they are more than `most`.
+  // Returns the operations that completed in an interval, or null if there are more than `most`.
   function answered({ from, to }, most) {
     const found = [];
     for (let i = 0; i < count; i++) {
@@ -126,7 +126,7 @@ function RunHistory(data) {
     return rows;
   }
 
-  // Search: words, all of which must fit. A plain word looks everywhere; field:word in one place; took:>100 in ms.
+  // All search terms must match. A plain word searches every field, field:word searches one, and took:>100 is in ms.
   const WORDS = ["f", "key", "node", "error", "read", "session"];
 
   function matcher(text) {
@@ -184,13 +184,13 @@ function RunHistory(data) {
     return `${word("f", i)} ${data.value[i]}${unknown}`.replace(/ +/g, " ").trim();
   }
 
-  // Field and text of all that is known of an operation.
-  function described(i) {
+  // Returns the [name, text] pairs of an operation's details.
+  function describe(i) {
     const done = data.completed[i] >= 0;
     return [
       ["operation", label(i)], ["key", word("key", i)], ["process", data.process[i]], ["node", word("node", i)],
-      ["called", Raftstorm.seconds(call[i])],
-      ["answered", done ? `${Raftstorm.seconds(end[i])} (${Raftstorm.duration(data.took[i])})` : "never"],
+      ["invoked", Raftstorm.seconds(call[i])],
+      ["completed", done ? `${Raftstorm.seconds(end[i])} (${Raftstorm.duration(data.took[i])})` : "never"],
       ["outcome", { ok: "ok", fail: "failed: certainly did not happen", info: "unknown: may have happened", open: "unknown: no completion was recorded" }[data.outcomes[data.outcome[i]]]],
       ["error", word("error", i)], ["read mode", word("read", i)],
       ["log index", data.log[i] < 0 ? "" : data.log[i]], ["client had seen log index", data.min[i] < 0 ? "" : data.min[i]],
@@ -199,17 +199,17 @@ function RunHistory(data) {
     ].filter(([, text]) => text !== "");
   }
 
-  // The same in a few lines.
-  function told(i) {
-    const fields = Object.fromEntries(described(i));
+  // Returns the lines of an operation's tooltip.
+  function tooltip(i) {
+    const fields = Object.fromEntries(describe(i));
     const who = `process ${fields.process}${fields.node ? ` on ${fields.node}` : ""}${fields["log index"] !== undefined ? `, log index ${fields["log index"]}` : ""}`;
     return [
-      [fields.key, fields.operation].filter(Boolean).join("  "), `${fields.called} → ${fields.answered}`, who, `${fields.outcome}${fields.error ? `: ${fields.error}` : ""}`,
+      [fields.key, fields.operation].filter(Boolean).join("  "), `${fields.invoked} → ${fields.completed}`, who, `${fields.outcome}${fields.error ? `: ${fields.error}` : ""}`,
       ...(fields.anomaly ? [`part of anomaly ${fields.anomaly}`] : []),
     ];
   }
 
-  // How many first ones of sorted values are below a limit.
+  // Counts the sorted values that are below a limit.
   function below(values, limit) {
     let low = 0, high = values.length;
     while (low < high) { const middle = (low + high) >> 1; if (values[middle] < limit) low = middle + 1; else high = middle; }
@@ -218,8 +218,8 @@ function RunHistory(data) {
 
   return {
     data, count, call, end, took, outcome, index, decades, TONES, tone: (i) => TONES[kinds[i]], measured, answered,
-    between: (from, to) => below(call, to) - below(call, from), rowsBy, matcher, label, described, told, word, anomalous, isAnomalous,
-    // By the index of the call or of the answer; -1 if there is none.
+    between: (from, to) => below(call, to) - below(call, from), rowsBy, matcher, label, describe, tooltip, word, anomalous, isAnomalous,
+    // Finds an operation by the event index of its invocation or completion. Returns -1 if there is none.
     byIndex(wanted) {
       for (let i = below(index, wanted + 1) - 1; i >= 0; i--) if (index[i] === wanted || index[i] + data.completed[i] === wanted) return i;
       return -1;

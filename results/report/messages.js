@@ -1,10 +1,10 @@
 "use strict";
-// The diagram of messages: each node a line, each message an arrow, drawn anew for every view. What is many is one path.
+// The message diagram, with a line per node and an arrow per message. Similar arrows share one SVG path for speed.
 const MessageDiagram = (() => {
   if (!document.getElementById("messages-data")) return null;
   const data = Raftstorm.read("messages-data"), svg = document.getElementById("message-diagram"), overview = document.getElementById("message-overview");
   const GUTTER = 92, AXIS = 24, LANE = 19, BAND = 16, FEW_LABELS = 40, MANY = 500, VERY_MANY = 1500, KINDS = 8;
-  const [UNDER_WAY, DELIVERED, LOST] = [0, 1, 2], count = data.count, nodes = data.nodes;
+  const [IN_FLIGHT, DELIVERED, LOST] = [0, 1, 2], count = data.count, nodes = data.nodes;
   const sent = new Float64Array(count);
   for (let i = 0, time = 0; i < count; i++) sent[i] = time += data.sent[i];
   const longest = data.took.reduce((most, took) => Math.max(most, took), 1);
@@ -23,7 +23,7 @@ const MessageDiagram = (() => {
   const view = TimeAxis(Math.min(0, data.from), Math.max(Explorer.axis.end, data.to), 20);
   let width = 1000, layer = null, hits = [], visible = [], isMatch = null, lit = -1, chosen = -1;
 
-  // The kinds by how many messages they have, so that the most frequent have colours of their own.
+  // Sorts message kinds by frequency, so that the most common ones get their own colours.
   function sorted(all) {
     const counts = new Map();
     for (let i = 0; i < count; i++) { const kind = all[data.text[i]] || "message"; counts.set(kind, (counts.get(kind) || 0) + 1); }
@@ -67,14 +67,14 @@ const MessageDiagram = (() => {
     svg.replaceChildren(defs, moving, fixed);
   }
 
-  // Sends are sorted: how many there are before a time. One that takes long may reach in from before.
+  // Counts the messages sent before a time.
   function sentBefore(time) {
     let low = 0, high = count;
     while (low < high) { const middle = (low + high) >> 1; if (sent[middle] < time) low = middle + 1; else high = middle; }
     return low;
   }
 
-  // What is not embedded.
+  // Shades the time outside the embedded interval.
   function drawOutside() {
     for (const [from, to] of [[view.from, data.from], [data.to, view.to]]) {
       if (to > from) add("rect", { class: "outside", x: x(from), y: AXIS, width: x(to) - x(from), height: height - AXIS });
@@ -93,14 +93,14 @@ const MessageDiagram = (() => {
     });
   }
 
-  // The operations of anomalies, from call to answer, so that it can be seen what went on meanwhile.
+  // Draws the operations of anomalies, to relate them to the concurrent messages.
   function drawOperations() {
     const first = AXIS + faultRows * LANE, free = Array.from({ length: operationRows }, () => -Infinity);
     operations.forEach((operation) => {
       const left = clampX(operation.from), right = Math.max(clampX(operation.to ?? data.to), left + 4), room = Math.min(right, width) - Math.max(left, GUTTER);
       if (right < GUTTER || left > width) return;
       for (const time of [operation.from, operation.to]) if (time !== null && time >= view.from && time <= view.to) add("line", { class: "moment", x1: x(time), x2: x(time), y1: first, y2: height - 22 });
-      // Words that do not fit into the bar stand beside it, on the side that has room.
+      // A label that does not fit inside the bar goes next to it.
       const inside = fitting(operation.names, room - 8), words = inside === operation.names[0] ? inside : operation.names[0], wide = words.length * 6.4 + 8;
       const before = inside !== words && right + wide > width, spot = inside === words ? Math.max(left, GUTTER) + 4 : before ? left - 5 : right + 5;
       const from = before ? left - wide : left, to = inside === words || before ? right : right + wide;
@@ -133,7 +133,7 @@ const MessageDiagram = (() => {
     }
   }
 
-  // From band to band. A lost message ends between the two, where it was when it was lost; without a time, half way.
+  // Returns an arrow's endpoints. An undelivered message ends between the two nodes.
   function ends(i) {
     const from = y(data.sender[i]), to = y(data.receiver[i]), side = to > from ? 1 : -1;
     const y1 = from + side * BAND / 2, whole = to - side * (BAND / 2 + 1);
@@ -173,7 +173,7 @@ const MessageDiagram = (() => {
     for (const [node, time, index] of data.commits) {
       if (time < view.from || time > view.to) continue;
       const px = x(time), py = y(node) + BAND / 2 + 2, wide = index.length * 6.4 + 4;
-      hits.push({ left: px - 3, right: px + 3, top: py - 1, bottom: py + 8, about: [`${nodes[node]} knows ${index} to be committed`, Raftstorm.seconds(time)] });
+      hits.push({ left: px - 3, right: px + 3, top: py - 1, bottom: py + 8, about: [`${nodes[node]} has commit index ${index}`, Raftstorm.seconds(time)] });
       if (px - marks[node] < (visible.length > VERY_MANY ? 5 : 1.5)) continue;
       marks[node] = px;
       d += `M${px.toFixed(1)} ${py}l3.4 6h-6.8Z`;
@@ -193,7 +193,7 @@ const MessageDiagram = (() => {
     }
   }
 
-  // What a message says, beside its middle, and on no band; where two would overlap, the later one stays silent.
+  // Labels each message near its midpoint. A label that would overlap a node or an earlier label is omitted.
   function drawLabels() {
     const taken = [];
     for (const i of visible) {
@@ -245,7 +245,7 @@ const MessageDiagram = (() => {
     overview.replaceChildren(...parts, name);
   }
 
-  // What is under a point: the nearest arrow, or else a band, a mark or a bar.
+  // Returns the band, mark or bar at a point, or else the nearest arrow.
   function hit(px, py) {
     if (px < GUTTER) return null;
     const box = hits.findLast((item) => px >= item.left && px <= item.right && py >= item.top && py <= item.bottom);
@@ -260,11 +260,11 @@ const MessageDiagram = (() => {
     return best < 0 ? null : { message: best };
   }
 
-  const became = (i) => data.fate[i] === UNDER_WAY ? "was under way at the end" : `${data.fate[i] === LOST ? "lost" : data.again[i] ? "arrived again" : "arrived"} after ${Raftstorm.duration(data.took[i])}${why(i) ? `: ${why(i)}` : ""}`;
-  function described(i) {
+  const outcomeText = (i) => data.fate[i] === IN_FLIGHT ? "still in flight at the end" : `${data.fate[i] === LOST ? "lost" : data.again[i] ? "delivered again" : "delivered"} after ${Raftstorm.duration(data.took[i])}${why(i) ? `: ${why(i)}` : ""}`;
+  function describe(i) {
     return [
       ["message", data.number[i]], ["from", nodes[data.sender[i]]], ["to", nodes[data.receiver[i]]], ["contents", text(i)], ["term", data.term[i] ?? "–"],
-      ["sent", Raftstorm.seconds(sent[i])], ["what became of it", became(i)], ["at", data.fate[i] === UNDER_WAY ? "–" : Raftstorm.seconds(until[i])],
+      ["sent", Raftstorm.seconds(sent[i])], ["outcome", outcomeText(i)], ["at", data.fate[i] === IN_FLIGHT ? "–" : Raftstorm.seconds(until[i])],
     ];
   }
 
@@ -274,10 +274,10 @@ const MessageDiagram = (() => {
   view.show(...data.first);
 
   return {
-    svg, overview, view, GUTTER, data, count, kinds, KINDS, text, described, became, hit, timeAt, sent, until, LOST, UNDER_WAY,
+    svg, overview, view, GUTTER, data, count, kinds, KINDS, text, describe, outcomeText, hit, timeAt, sent, until, LOST, IN_FLIGHT,
     inView: () => visible, why, all: () => view.show(data.from, data.to),
-    // Whether a stretch of time is among what is embedded, and its messages can be told apart.
-    canTell: (from, to) => from < data.to && to > data.from && to - from <= data.to - data.from && sentBefore(to) - sentBefore(from) <= VERY_MANY,
+    // True if an interval is embedded and has few enough messages to distinguish them.
+    isLegible: (from, to) => from < data.to && to > data.from && to - from <= data.to - data.from && sentBefore(to) - sentBefore(from) <= VERY_MANY,
     setLit: (i) => { if (lit !== i) { lit = i; redraw(); } }, setChosen: (i) => { chosen = i; redraw(); }, setMatches: (flags) => { isMatch = flags; redraw(); },
     overviewTime: (px) => data.from + (px - GUTTER) / (overview.getBoundingClientRect().width - GUTTER) * (data.to - data.from),
   };

@@ -40,19 +40,19 @@
 
   function about(found) {
     if (found.about) return lines([element("b", { textContent: found.about[0] }), ...found.about.slice(1)]);
-    const fields = Object.fromEntries(D.described(found.message));
-    const rest = [`${fields.from} → ${fields.to}${fields.term === "–" ? "" : `, term ${fields.term}`}`, `sent at ${fields.sent}`, fields["what became of it"], `message ${fields.message}`];
+    const fields = Object.fromEntries(D.describe(found.message));
+    const rest = [`${fields.from} → ${fields.to}${fields.term === "–" ? "" : `, term ${fields.term}`}`, `sent at ${fields.sent}`, fields["outcome"], `message ${fields.message}`];
     return lines([element("b", { textContent: fields.contents }), ...rest]);
   }
 
   function choose(found) {
     const i = found && found.message !== undefined ? found.message : -1;
     D.setChosen(i);
-    $("chosen").replaceChildren(...(i < 0 ? [] : [described(i)]));
+    $("chosen").replaceChildren(...(i < 0 ? [] : [describe(i)]));
   }
 
-  function described(i) {
-    return element("dl", {}, ...D.described(i).map(([name, words]) => element("div", {}, element("dt", { textContent: name }), element("dd", { textContent: `${words}` }))));
+  function describe(i) {
+    return element("dl", {}, ...D.describe(i).map(([name, words]) => element("div", {}, element("dt", { textContent: name }), element("dd", { textContent: `${words}` }))));
   }
 
   const keys = {
@@ -65,11 +65,11 @@
     keys[event.key]();
   });
 
-  // Words that must all be there, in any order; field:words asks one field alone.
+  // All terms must match, in any order. field:text searches a single field.
   const FIELDS = {
     from: (i) => data.nodes[data.sender[i]], to: (i) => data.nodes[data.receiver[i]], term: (i) => data.term[i] ?? "", message: (i) => data.number[i],
   };
-  const fate = (i) => data.fate[i] === D.LOST ? "lost" : data.fate[i] === D.UNDER_WAY ? "under way" : data.again[i] ? "delivered again" : "delivered";
+  const fate = (i) => data.fate[i] === D.LOST ? "lost" : data.fate[i] === D.IN_FLIGHT ? "under way" : data.again[i] ? "delivered again" : "delivered";
   const everything = (i) => `${D.text(i)} ${FIELDS.from(i)}→${FIELDS.to(i)} ${FIELDS.from(i)}->${FIELDS.to(i)} ${fate(i)} ${D.why(i)} ${data.number[i]}`.toLowerCase();
   function matcher(wanted) {
     const parts = wanted.toLowerCase().split(/\s+/).filter(Boolean).map((word) => {
@@ -113,10 +113,10 @@
   function table() {
     if (!$("details").open) return;
     const wanted = $("search").value.trim() ? new Set(matches) : null, inView = D.inView().filter((i) => !wanted || wanted.has(i)), shown = inView.slice(0, MOST_ROWS);
-    const head = ["", "sent", "from", "to", "contents", "term", "what became of it"].map((name) => element("th", { textContent: name, scope: "col" }));
+    const head = ["", "sent", "from", "to", "contents", "term", "outcome"].map((name) => element("th", { textContent: name, scope: "col" }));
     const body = shown.map((i) => {
-      const fields = Object.fromEntries(D.described(i)), button = element("button", { type: "button", textContent: "show", ariaLabel: `Show message ${data.number[i]}`, onclick: () => goTo(i) });
-      return element("tr", {}, element("td", {}, button), ...["sent", "from", "to", "contents", "term", "what became of it"].map((name) => element("td", { textContent: `${fields[name]}` })));
+      const fields = Object.fromEntries(D.describe(i)), button = element("button", { type: "button", textContent: "show", ariaLabel: `Show message ${data.number[i]}`, onclick: () => goTo(i) });
+      return element("tr", {}, element("td", {}, button), ...["sent", "from", "to", "contents", "term", "outcome"].map((name) => element("td", { textContent: `${fields[name]}` })));
     });
     const left = inView.length - shown.length, note = inView.length ? `${shown.length.toLocaleString("en")} messages${left ? `; ${left.toLocaleString("en")} more in view are not listed` : ""}` : wanted ? "No matching message is in view." : "No message is in view.";
     $("table").replaceChildren(element("p", { className: "soft", textContent: note }), element("table", {}, element("thead", {}, element("tr", {}, ...head)), element("tbody", {}, ...body)));
@@ -133,7 +133,7 @@
     $("legend").replaceChildren(...shown);
   }
 
-  // The timeline and the diagram show the same time, once the timeline is so close that messages can be told apart.
+  // Synchronizes the diagram with the timeline once that is zoomed in far enough to distinguish messages.
   const { axis } = Explorer;
   let following = false;
   function follow(other, from, to) {
@@ -142,7 +142,7 @@
     other.show(from, to);
     following = false;
   }
-  const followTimeline = () => { if (D.canTell(axis.from, axis.to)) follow(view, axis.from, axis.to); };
+  const followTimeline = () => { if (D.isLegible(axis.from, axis.to)) follow(view, axis.from, axis.to); };
   view.onChange(() => follow(axis, view.from, view.to));
   axis.onChange(followTimeline);
   followTimeline();

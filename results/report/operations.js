@@ -1,7 +1,6 @@
 "use strict";
-// The operations of a history as a track: one bar each, in a row for each client, node or key. Where they are too many
-// to be told apart, a row shows what they were like instead: amber is the share of errors, and the bar is as high as the
-// successful ones took long.
+// A timeline track with one bar per operation, and one row per client, node or key. Dense rows are aggregated into
+// cells: amber shows the error rate, and bar height shows the latency of the successful operations.
 function OperationRows(history, { most = 380 } = {}) {
   const { data, call, end, took, outcome } = history, OK = 0, FAIL = 1;
   const CELL = 5, NARROW = 8, LEAST = 12, WANTED = 18;
@@ -28,7 +27,7 @@ function OperationRows(history, { most = 380 } = {}) {
   track.by("process");
   return track;
 
-  // Operations of a row do not overlap: the first that ends at or after a time.
+  // Finds the first operation that ends at or after a time. The operations of a row do not overlap.
   function firstAt(operations, time) {
     let low = 0, high = operations.length;
     while (low < high) { const middle = (low + high) >> 1; if (end[operations[middle]] < time) low = middle + 1; else high = middle; }
@@ -47,7 +46,7 @@ function OperationRows(history, { most = 380 } = {}) {
     }
   }
 
-  // Cells are multiples of their length, so that they stay what they are while the view moves.
+  // Cells are aligned to multiples of their length, so that they do not change while the view is panned.
   function cells(operations, from, to) {
     const first = Math.floor(from / scale), count = Math.ceil(to / scale) - first + 1;
     const all = new Uint32Array(count), errors = new Uint32Array(count), logs = new Float64Array(count);
@@ -75,7 +74,7 @@ function OperationRows(history, { most = 380 } = {}) {
     drawMarked(pen, operations, y);
   }
 
-  // What was searched for, chosen, or is part of an anomaly is seen from any distance.
+  // Matching, chosen and anomalous operations stay visible at every zoom level.
   function drawMarked(pen, operations, y) {
     let last = -1;
     for (let k = firstAt(operations, pen.axis.from); k < operations.length && call[operations[k]] <= pen.axis.to; k++) {
@@ -125,13 +124,13 @@ function OperationRows(history, { most = 380 } = {}) {
       if (away <= near && rank < nearest) { nearest = rank; best = i; }
     }
     if (best < 0) return null;
-    if (scale === null || history.isAnomalous[best] || chosen.has(best)) return { lines: history.told(best), operation: best };
+    if (scale === null || history.isAnomalous[best] || chosen.has(best)) return { lines: history.tooltip(best), operation: best };
     return aboutCell(row, time, best);
   }
 
   function aboutCell(row, time, operation) {
     const from = Math.floor(time / scale) * scale, found = cells(row.operations, from, from + scale * 0.99), errors = found.errors[0], ok = found.all[0] - errors;
-    if (!found.all[0]) return { lines: history.told(operation), operation };
+    if (!found.all[0]) return { lines: history.tooltip(operation), operation };
     return { operation, lines: [
       `${row.label || "operations"}, ${Tracks.times(from, from + scale)}`, `${ok} ok${ok ? `, about ${Raftstorm.duration(found.latency(0))}` : ""}`,
       `${errors} failed or unknown`, "click for the nearest one",

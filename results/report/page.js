@@ -1,5 +1,5 @@
 "use strict";
-// What is not a timeline: the theme, copying, filters of logs, and links to what is folded away.
+// The report's general controls: the theme, copy buttons, log filters, and links into collapsed sections.
 (() => {
   const root = document.documentElement;
 

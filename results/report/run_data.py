@@ -111,9 +111,9 @@ def from_history(verdict: Mapping[str, Any], history: History) -> RunData:
     )
 
 
-def _or_note(load_run: Callable[[], T], default: T, missing: list[str]) -> T:
+def _or_note(load: Callable[[], T], default: T, missing: list[str]) -> T:
     try:
-        return load_run()
+        return load()
     except StoreError as error:
         missing.append(str(error))
     except OSError as error:

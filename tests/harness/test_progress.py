@@ -95,11 +95,11 @@ def test_the_panel_shows_the_same(progress: Progress) -> None:
 
 def test_rate_and_leader_are_hidden_outside_client_phases(progress: Progress) -> None:
     progress.observe(event())
-    progress.begin("judging")
+    progress.begin("checking")
     said = StringIO()
     with LiveDisplay(progress, Console(file=said, force_terminal=True, width=100)) as display:
         display.refresh()
-    assert progress.line() == "judging 0 s | ok 1 fail 0 info 0"
+    assert progress.line() == "checking 0 s | ok 1 fail 0 info 0"
     assert "ok 1" in said.getvalue()
     assert not any(word in said.getvalue() for word in ("/s", "leader", "faults"))
 

@@ -8,8 +8,7 @@ import threading
 from rich.console import Console
 
 from raftstorm.harness.run.checking.budgets import budgets
-from raftstorm.harness.run.display_refresh import redrawn
-from raftstorm.harness.run.progress import PlainDisplay, Progress
+from raftstorm.harness.run.progress import PlainDisplay, Progress, refresh_in_background
 
 
 class Shown(PlainDisplay):
@@ -29,10 +28,10 @@ class Shown(PlainDisplay):
 
 def test_checking_shows_key_progress() -> None:
     progress = Progress(ok=7)
-    progress.begin("judging")
+    progress.begin("checking")
     shown = Shown(progress)
-    with budgets(60, 3) as budget, redrawn(progress, shown):
+    with budgets(60, 3) as budget, refresh_in_background(progress, shown):
         answers = budget().map(abs, [-1, 2, -3])
         assert [next(answers), next(answers)] == [1, 2]
         assert shown.twice.wait(30)
-    assert shown.lines[-1] == "judging 0 s | 2 of 3 keys"
+    assert shown.lines[-1] == "checking 0 s | 2 of 3 keys"

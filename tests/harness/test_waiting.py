@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from raftstorm.harness.cli import spinner as module
-from raftstorm.harness.cli.spinner import waiting
+from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.run.checking.budgets import budgets
 
 
@@ -28,7 +28,7 @@ class Stream(io.StringIO):
 
 
 @pytest.mark.parametrize(
-    ("terminal", "line"), [(True, "\rjudging: 0 s, 3 of 3 keys\x1b[K"), (False, "judging: 0 s, 3")]
+    ("terminal", "line"), [(True, "\rchecking: 0 s, 3 of 3 keys\x1b[K"), (False, "checking: 0 s, 3")]
 )
 def test_slow_work_shows_progress(terminal: bool, line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "ON_TERMINAL_S", (0.0, 60.0))
@@ -36,7 +36,7 @@ def test_slow_work_shows_progress(terminal: bool, line: str, monkeypatch: pytest
     with budgets(60, 3) as budget:
         assert list(budget().map(abs, [-1, 2, -3])) == [1, 2, 3]
     stream = Stream(terminal)
-    with waiting("judging", stream):
+    with spinner("checking", stream):
         assert stream.written.wait(30)
     assert stream.getvalue().startswith(line)
     assert stream.getvalue().endswith("\r\x1b[K" if terminal else "keys\n")
@@ -44,6 +44,6 @@ def test_slow_work_shows_progress(terminal: bool, line: str, monkeypatch: pytest
 
 def test_quick_work_prints_nothing() -> None:
     stream = Stream(True)
-    with waiting("judging", stream):
+    with spinner("checking", stream):
         pass
     assert stream.getvalue() == ""

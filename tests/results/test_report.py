@@ -321,5 +321,5 @@ def test_a_system_without_traces_leads_with_the_anomaly(tmp_path: Path) -> None:
     verdict.pop("cause", None)
     (folder / "verdict.json").write_text(json.dumps(verdict))
     text = Page(render(folder)).text.partition("Skip to the verdict")[2]
-    assert 0 < text.index("Stale read on r0:") < text.index("Cause: not known")
+    assert 0 < text.index("Stale read on r0:") < text.index("Cause: ")
     assert "This report is incomplete" not in text

@@ -23,7 +23,7 @@ from raftstorm.harness.live.screen import keys, panels
 from raftstorm.harness.live.screen.command_line import CommandLine
 from raftstorm.harness.live.screen.completion import candidates
 from raftstorm.harness.live.screen.connection import Connection
-from raftstorm.harness.live.screen.event_log import WRONG, Story
+from raftstorm.harness.live.screen.event_log import FAILURE_LABELS, EventLog
 from raftstorm.results.sanitize import printable
 
 PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "progress", "keys")
@@ -84,7 +84,7 @@ class LiveScreen(App[None]):
         """Events that wait for a pending response, which may make them redundant."""
         # Widgets are kept rather than queried, because events can still arrive during shutdown.
         self._panels = {name: Static(id=name, markup=False) for name in PANELS}
-        self._event_log = Story()
+        self._event_log = EventLog()
         self._prompt = CommandLine(self._candidates, self._submit)
 
     def compose(self) -> ComposeResult:
@@ -102,7 +102,7 @@ class LiveScreen(App[None]):
         self._panels["faults"].border_title = "active faults"
         self._panels["clients"].border_title = "clients, last minute"
         self._prompt.focus()
-        self._bind(keys.USUAL)
+        self._bind(keys.DEFAULT)
         self.set_interval(1, self._tick)
         self.run_worker(self._follow(), exit_on_error=True)
 
@@ -130,7 +130,7 @@ class LiveScreen(App[None]):
         """Handles events until the run ends, reconnecting if the connection breaks."""
         while self.end is None:
             try:
-                self._client = await Connection.to(self._folder)
+                self._client = await Connection.open(self._folder)
             except CannotRun:
                 self.lost = True
                 self.exit()
@@ -142,7 +142,7 @@ class LiveScreen(App[None]):
 
     async def _subscribe(self, client: Connection) -> None:
         try:
-            response = await client.ask(["watch"])
+            response = await client.request(["watch"])
         except RaftstormError:
             return
         self._event_log.reset()
@@ -160,7 +160,7 @@ class LiveScreen(App[None]):
             case "phase":
                 self._phase, self._phase_s, self._status = event["text"], time.monotonic(), None
                 self._show_head()
-            case kind if kind in WRONG:
+            case kind if kind in FAILURE_LABELS:
                 self._alarm(event)
             case "back":
                 self._rewind(event["at_s"])
@@ -189,7 +189,7 @@ class LiveScreen(App[None]):
             return
         self._refreshing = True
         with suppress(RaftstormError):
-            if status := (await self._client.ask(["status"]))["status"]:
+            if status := (await self._client.request(["status"]))["status"]:
                 self._show_status(status)
         self._refreshing = False
 
@@ -197,10 +197,10 @@ class LiveScreen(App[None]):
         if self._client is None:
             return
         with suppress(RaftstormError):
-            self._vocabulary = await self._client.ask(["words"])
+            self._vocabulary = await self._client.request(["words"])
             self._resume_load = self._resume_load or self._vocabulary.get("load")
             if "step" in self._vocabulary["verbs"]:
-                self._bind(keys.VIRTUAL)
+                self._bind(keys.SIMULATED)
 
     def _show_status(self, status: Mapping[str, Any]) -> None:
         if not self._vocabulary:
@@ -216,14 +216,14 @@ class LiveScreen(App[None]):
 
     def _show_head(self) -> None:
         seconds = time.monotonic() - self._phase_s
-        exact = self._shortcuts == keys.VIRTUAL
+        exact = self._shortcuts == keys.SIMULATED
         parts = [self._phase] if self.end is not None else panels.headline(self._phase, self._status, seconds, exact)
         self._panels["head"].update(printable(f" {'  │  '.join([*parts, self._folder.name])}"), layout=False)
 
     def _alarm(self, event: Mapping[str, Any]) -> None:
         self._violation_s = event.get("at_s", 0.0)
         alarm = self._panels["alarm"]
-        alarm.update(Text(printable(f"✗ {WRONG[event['event']].upper()}: {event['text']}")))
+        alarm.update(Text(printable(f"✗ {FAILURE_LABELS[event['event']].upper()}: {event['text']}")))
         alarm.display = True
 
     def _finish(self, event: Mapping[str, Any]) -> None:
@@ -237,7 +237,7 @@ class LiveScreen(App[None]):
         self._phase, self._status = event["text"], None
         self._show_head()
         self._prompt.placeholder = "The run has ended."
-        self._bind(keys.AFTERWARDS)
+        self._bind(keys.FINISHED)
 
     # Commands.
 
@@ -254,7 +254,7 @@ class LiveScreen(App[None]):
         try:
             if self._client is None:
                 raise CannotRun("The screen is not connected to the run yet.")
-            response = {**await self._client.ask(command.line.split()), "event": "response"}
+            response = {**await self._client.request(command.line.split()), "event": "response"}
         except RaftstormError as error:
             response = {"event": "refused", "text": f"✗ {error}"}
         self._pending.remove(command)
@@ -321,13 +321,13 @@ class LiveScreen(App[None]):
 
     def _show_keys(self) -> None:
         """Shows the shortcuts, or the completions while the user is typing."""
-        text = keys.shown(self._shortcuts)
+        text = keys.render(self._shortcuts)
         if self.end is None and self._prompt.value:
             words = self._candidates(self._prompt.value)
             text = Text(printable("  ".join(words)) if words else "Enter: run   Esc: clear")
             text.truncate(self.size.width - 2, overflow="ellipsis")
         elif self.end is None and self.has_class("log-only"):
-            text = keys.shown([keys.Key("Esc", "show the cluster")])
+            text = keys.render([keys.Key("Esc", "show the cluster")])
         self._panels["keys"].update(text)
 
     def on_resize(self, event: Resize) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from textual.events import Key
 from textual.widgets import Input
 
-from raftstorm.harness.live.screen.completion import completed
+from raftstorm.harness.live.screen.completion import complete
 
 
 class CommandLine(Input):
@@ -28,7 +28,7 @@ class CommandLine(Input):
     async def _on_key(self, event: Key) -> None:
         actions: dict[str, Callable[[], object]] = {
             "enter": self._enter,
-            "tab": lambda: self._fill(completed(self.value, self._candidates(self.value))),
+            "tab": lambda: self._fill(complete(self.value, self._candidates(self.value))),
             "up": lambda: self._recall(-1),
             "down": lambda: self._recall(1),
             **self.keys,

@@ -46,7 +46,7 @@ def _next(before: Sequence[str], vocabulary: Mapping[str, Any], faults: Sequence
     return [*names, *(name for name in variants if name not in names), *groups, *duration_flags]
 
 
-def completed(line: str, words: Sequence[str]) -> str:
+def complete(line: str, words: Sequence[str]) -> str:
     """Extends the line by the candidates' common prefix, and adds a space if there is only one."""
     if not words:
         return line

@@ -10,9 +10,9 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_socket import reachable, request
+from raftstorm.harness.live.control_socket import encode_request, socket_path
 
-MOST_BYTES: Final = 64 * 1024 * 1024
+MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 """The response to `watch` includes past events and can be large."""
 
 
@@ -25,19 +25,19 @@ class Connection:
         self._pending: dict[int, asyncio.Future[dict[str, Any]]] = {}
 
     @classmethod
-    async def to(cls, folder: Path) -> Connection:
+    async def open(cls, folder: Path) -> Connection:
         """Connects to a run. Raises CannotRun if it is not running."""
         try:
-            with reachable(folder) as path:
-                reader, writer = await asyncio.open_unix_connection(path, limit=MOST_BYTES)
+            with socket_path(folder) as path:
+                reader, writer = await asyncio.open_unix_connection(path, limit=MAX_MESSAGE_BYTES)
         except OSError as error:
             raise CannotRun(f"The run {folder.name} is not running.") from error
         return cls(reader, writer, folder.name)
 
-    async def ask(self, words: Sequence[str]) -> dict[str, Any]:
+    async def request(self, words: Sequence[str]) -> dict[str, Any]:
         """Returns a command's response, or raises BadInput. Another task must be iterating over `events`."""
         self._request_id += 1
-        line = request(self._request_id, words)
+        line = encode_request(self._request_id, words)
         if self._writer.is_closing():
             raise BadInput(self._ended_message)
         response = self._pending[self._request_id] = asyncio.get_running_loop().create_future()

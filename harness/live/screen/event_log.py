@@ -14,9 +14,9 @@ from textual.widgets import RichLog
 
 from raftstorm.results.sanitize import for_terminal
 
-COLUMN: Final = 9
-MOST: Final = 2000
-WRONG: Final = {"contradiction": "anomaly", "finding": "violation"}
+TIME_WIDTH: Final = 9
+MAX_ENTRIES: Final = 2000
+FAILURE_LABELS: Final = {"contradiction": "anomaly", "finding": "violation"}
 """The events that make a run invalid, and their labels."""
 _STYLES: Final = {
     "command": "bold cyan",
@@ -30,12 +30,12 @@ _STYLES: Final = {
 }
 
 
-class Story(RichLog):
+class EventLog(RichLog):
     can_focus = False
 
     def __init__(self) -> None:
-        super().__init__(id="log", min_width=0, max_lines=MOST, auto_scroll=False)
-        self._entries: deque[tuple[float, Mapping[str, Any]]] = deque(maxlen=MOST)
+        super().__init__(id="log", min_width=0, max_lines=MAX_ENTRIES, auto_scroll=False)
+        self._entries: deque[tuple[float, Mapping[str, Any]]] = deque(maxlen=MAX_ENTRIES)
         self._width = 0
 
     def on_mount(self) -> None:
@@ -76,12 +76,12 @@ def _render(event: Mapping[str, Any]) -> Table:
     """Renders any event, including unknown kinds. Commands and responses get the full width."""
     kind, at_s = event["event"], event.get("at_s")
     text = str(event.get("text", kind))
-    if kind in WRONG:
-        text = f"✗ {WRONG[kind]}: {event.get('kind', text)}"
+    if kind in FAILURE_LABELS:
+        text = f"✗ {FAILURE_LABELS[kind]}: {event.get('kind', text)}"
     row = Table.grid(padding=(0, 2))
     cells = [Text(for_terminal(text), _STYLES.get(kind, ""))]
     if kind not in ("command", "response", "refused"):
-        row.add_column(width=COLUMN, justify="right")
+        row.add_column(width=TIME_WIDTH, justify="right")
         cells.insert(0, Text("" if at_s is None else f"{at_s:.2f} s", "dim"))
     row.add_column(overflow="fold")
     row.add_row(*cells)

@@ -16,21 +16,21 @@ class Key(NamedTuple):
 
 
 KILL: Final = Key("F2", "kill leader", "kill leader")
-CUT: Final = Key("F3", "isolate", "isolate leader")
+ISOLATE: Final = Key("F3", "isolate", "isolate leader")
 UNDO: Final = Key("F4", "undo", "undo")
 HEAL: Final = Key("F5", "heal", "heal")
 STOP: Final = Key("F10", "stop", "stop")
 
-USUAL: Final = (KILL, CUT, UNDO, HEAL, Key("F6", "pause load"), STOP)
-VIRTUAL: Final = (
-    *(KILL, CUT, UNDO),
+DEFAULT: Final = (KILL, ISOLATE, UNDO, HEAL, Key("F6", "pause load"), STOP)
+SIMULATED: Final = (
+    *(KILL, ISOLATE, UNDO),
     *(Key("F6", "run 1s", "run 1s"), Key("F7", "step", "step"), Key("F8", "back", "back")),
     STOP,
 )
-AFTERWARDS: Final = (Key("↑ ↓ ← → PgUp PgDn", "scroll"), Key("q", "quit"))
+FINISHED: Final = (Key("↑ ↓ ← → PgUp PgDn", "scroll"), Key("q", "quit"))
 
 
-def shown(keys: Iterable[Key]) -> Text:
+def render(keys: Iterable[Key]) -> Text:
     text = Text(no_wrap=True, overflow="ellipsis")
     for key in keys:
         text.append(key.name, "bold reverse")

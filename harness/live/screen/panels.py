@@ -13,17 +13,17 @@ from raftstorm.results.sanitize import printable
 Status = Mapping[str, Any]
 
 CUT: Final = "✗"
-DISTURBED: Final = "~"
-WHOLE: Final = "·"
+DEGRADED: Final = "~"
+HEALTHY: Final = "·"
 LEVELS: Final = " ▁▂▃▄▅▆▇█"
 MINUTE_S: Final = 60
 FAST_MS: Final = 1.0
 """The latency of the lowest bar. Each level adds half an order of magnitude, up to 3 s."""
-RIGHT_S: Final = 0.1
+IN_SYNC_S: Final = 0.1
 """Smaller clock offsets are shown as in sync."""
-OFF_S: Final = 1.0
+LARGE_OFFSET_S: Final = 1.0
 """Larger clock offsets are highlighted."""
-MOST_FAULTS: Final = 4
+MAX_FAULTS: Final = 4
 
 
 def nodes(status: Status, width: int) -> Text:
@@ -45,8 +45,8 @@ def nodes(status: Status, width: int) -> Text:
         if column > 1:
             text.append("  ")
             for other in names:
-                mark = " " if other == node["name"] else links.get(f"{node['name']}->{other}", WHOLE)
-                text.append(f"{mark:>{column}}", {CUT: "bold red", DISTURBED: "bold yellow"}.get(mark, "dim"))
+                mark = " " if other == node["name"] else links.get(f"{node['name']}->{other}", HEALTHY)
+                text.append(f"{mark:>{column}}", {CUT: "bold red", DEGRADED: "bold yellow"}.get(mark, "dim"))
     return text
 
 
@@ -60,7 +60,7 @@ def _node(node: Mapping[str, Any], faults: Sequence[Mapping[str, Any]], widest: 
         text.append(f"{'★' if leads else ' '} {printable(role)[:13]:<13}", "green" if leads else "")
         text.append(f"{_optional(node.get('term')):>5}{_optional(node.get('commit')):>8}")
         offset_s = node.get("offset_s")
-        text.append(f"{clock(offset_s):>9}", "bold yellow" if abs(offset_s or 0.0) >= OFF_S else "dim")
+        text.append(f"{clock(offset_s):>9}", "bold yellow" if abs(offset_s or 0.0) >= LARGE_OFFSET_S else "dim")
     hits = " ".join(fault["fault"] for fault in faults if name in fault.get("targets", ()) and not fault.get("links"))
     text.append(f"  {printable(hits)[:7]:<8}", "yellow")
     return text
@@ -75,7 +75,11 @@ def clock(offset_s: float | None) -> str:
     if offset_s is None:
         return ""
     return (
-        "in sync" if abs(offset_s) < RIGHT_S else f"{offset_s:+.1f} s" if abs(offset_s) < 1000 else f"{offset_s:+.0f} s"
+        "in sync"
+        if abs(offset_s) < IN_SYNC_S
+        else f"{offset_s:+.1f} s"
+        if abs(offset_s) < 1000
+        else f"{offset_s:+.0f} s"
     )
 
 
@@ -83,7 +87,7 @@ def _links(faults: Sequence[Mapping[str, Any]]) -> dict[str, str]:
     """Maps each affected link to its symbol."""
     marks: dict[str, str] = {}
     for fault in faults:
-        mark = CUT if fault.get("kind") == "partition" else DISTURBED
+        mark = CUT if fault.get("kind") == "partition" else DEGRADED
         for link in fault.get("links", ()):
             marks[link] = CUT if CUT in (mark, marks.get(link)) else mark
     return marks
@@ -95,7 +99,7 @@ def faults(status: Status, width: int) -> Text:
     active = status["faults"]
     if not active:
         return Text("none", "dim")
-    shown = active if len(active) <= MOST_FAULTS else active[1 - MOST_FAULTS :]
+    shown = active if len(active) <= MAX_FAULTS else active[1 - MAX_FAULTS :]
     if len(shown) < len(active):
         text.append(f"{len(active) - len(shown)} older faults not shown\n", "dim")
     for number, fault in enumerate(shown):
@@ -145,7 +149,7 @@ def _milliseconds(latency_ms: float | None) -> str:
 def headline(phase: str, status: Status | None, seconds: float, exact: bool = False) -> Iterator[str]:
     """Yields the parts of the title bar. `seconds` is the phase's age, and `exact` adds milliseconds."""
     if status is None:
-        yield f"{phase}, {seconds:.0f} s"
+        yield f"{'checking' if phase == 'judging' else phase}, {seconds:.0f} s"
         return
     minutes, rest = divmod(int(status["at_s"]), 60)
     yield f"{phase} {status['at_s']:.3f} s" if exact else f"{phase} {minutes}:{rest:02}"

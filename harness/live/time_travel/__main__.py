@@ -13,8 +13,8 @@ import msgspec
 
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.time_travel.checkpoints import Moment
-from raftstorm.harness.live.time_travel.simulator_connection import Line, Wanted
+from raftstorm.harness.live.time_travel.checkpoints import LoggedCommand
+from raftstorm.harness.live.time_travel.simulator_connection import SimulatorConnection, StartRequest
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.runtime_tuning import tune_process
@@ -24,10 +24,10 @@ from raftstorm.results.store import RunFolder
 
 def main() -> None:
     tune_process()
-    channel = Line(socket.socket(fileno=sys.stdin.fileno()))
-    request = msgspec.json.decode(channel.receive(), type=Wanted)
+    channel = SimulatorConnection(socket.socket(fileno=sys.stdin.fileno()))
+    request = msgspec.json.decode(channel.receive(), type=StartRequest)
     try:
-        _play(request, channel)
+        _run(request, channel)
     except (RaftstormError, StoreError) as error:
         channel.send({"failed": str(error)})
     else:
@@ -35,12 +35,12 @@ def main() -> None:
     os._exit(0)
 
 
-def _play(request: Wanted, channel: Line) -> None:
+def _run(request: StartRequest, channel: SimulatorConnection) -> None:
     """Raises StoreError if the run cannot be stored, and BadInput if the node source cannot be simulated."""
     folder, experiment = RunFolder(Path(request.folder)), request.experiment
     if experiment.node_source is not None:
         node_loader.load_node_source(experiment.node_source)
-    from raftstorm.harness.live.time_travel.debugger import Player  # after the node source is loaded
+    from raftstorm.harness.live.time_travel.debugger import Debugger  # after the node source is loaded
     from raftstorm.harness.simulation.record import keep
 
     if experiment.schedule is not None:
@@ -48,15 +48,15 @@ def _play(request: Wanted, channel: Line) -> None:
     plan = create_plan(experiment, read_schedule(experiment))
     metadata = folder.run()
 
-    def save_position(commands: Sequence[Moment], now_ns: int) -> None:
+    def save_position(commands: Sequence[LoggedCommand], now_ns: int) -> None:
         position = {"asked": experiment, "findings": [], "by_hand": commands, "stood_ns": now_ns}
         with suppress(StoreError):  # only needed if the run is killed
             folder.save_run({**metadata, "simulation": msgspec.to_builtins(position)})
 
-    debugger = Player(plan, channel, save_position, request.opening)
-    debugger.play()
-    by_hand = msgspec.to_builtins(debugger.by_hand)
-    keep(plan, folder, debugger.simulation.outcome, debugger.post, request.command, by_hand)
+    debugger = Debugger(plan, channel, save_position, request.opening)
+    debugger.run()
+    manual_commands = msgspec.to_builtins(debugger.manual_commands)
+    keep(plan, folder, debugger.simulation.outcome, debugger.messages_in_flight, request.command, manual_commands)
 
 
 if __name__ == "__main__":

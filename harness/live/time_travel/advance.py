@@ -8,85 +8,85 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.time_travel.breakpoints import CONDITIONS, Sight
-from raftstorm.harness.live.time_travel.stepping_world import StandingWorld
+from raftstorm.harness.live.time_travel.breakpoints import CONDITIONS, Observer
+from raftstorm.harness.live.time_travel.stepping_world import SteppingWorld
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.world.virtual import NS
 
-MOST_S: Final = 600.0
-PATIENCE_S: Final = 60.0
+MAX_DURATION_S: Final = 600.0
+BREAKPOINT_TIMEOUT_S: Final = 60.0
 """The virtual time after which `run until` gives up."""
 BUSY_S: Final = 20.0
 """The real time after which the simulation pauses early, so that the client does not time out."""
 
-Answer = dict[str, Any]
+Response = dict[str, Any]
 
 
 @dataclass(frozen=True)
-class Course:
-    """A stretch of simulation that continues until `done`, which is evaluated before each event."""
+class Advance:
+    """A step of the simulation that continues until `done`, which is evaluated before each event."""
 
     done: Callable[[], bool]
-    response: Callable[[], Answer]
+    response: Callable[[], Response]
     until_ns: int = 0
     """The clock moves on to this time afterwards, if no event is due before it."""
     rewind_on_error: bool = False
     """If true, an error response rewinds to before the command."""
 
 
-class Courses:
+class Stepper:
     """Turns commands into advances. `status` is the default response; `interrupted` detects a new command."""
 
     def __init__(
-        self, world: StandingWorld, observer: Sight, status: Callable[[], Answer], interrupted: Callable[[], bool]
+        self, world: SteppingWorld, observer: Observer, status: Callable[[], Response], interrupted: Callable[[], bool]
     ) -> None:
         self._world = world
         self._observer = observer
         self._status = status
         self._interrupted = interrupted
 
-    def run(self, rest: Sequence[str]) -> Course:
+    def run(self, rest: Sequence[str]) -> Advance:
         """Handles `run 5s` and `run until CONDITION`. Raises BadInput."""
         if rest and rest[0] == "until":
             return self.until(" ".join(rest[1:]))
         if len(rest) != 1:
             raise BadInput(f"run takes a duration or a condition: run 5s; run until {', '.join(CONDITIONS)}.")
         seconds = parser.duration(rest[0])
-        if not 0 < seconds <= MOST_S:
-            raise BadInput(f"run takes up to {MOST_S:g} s at once.")
+        if not 0 < seconds <= MAX_DURATION_S:
+            raise BadInput(f"run takes up to {MAX_DURATION_S:g} s at once.")
         world = self._world
         ends, busy = world.now() + round(seconds * NS), self._busy()
 
-        def respond() -> Answer:
+        def respond() -> Response:
             response = self._status()
             if world.due_ns <= ends:
                 response["text"] += f"; {(ends - world.now()) / NS:.1f} s remain; use run again to continue"
             return response
 
-        return Course(lambda: world.due_ns > ends or busy(), respond, ends)
+        return Advance(lambda: world.due_ns > ends or busy(), respond, ends)
 
-    def until(self, condition: str) -> Course:
+    def until(self, condition: str) -> Advance:
         """Advances to a breakpoint, which may be abbreviated to its first word. Raises BadInput."""
         condition = next((name for name in CONDITIONS if name.split()[0] == condition), condition)
         if condition not in CONDITIONS:
-            raise parser.unknown(condition, list(CONDITIONS))
+            raise parser.unknown_word(condition, list(CONDITIONS))
         check, world = CONDITIONS[condition](self._observer), self._world
-        began, ends, busy = world.now(), world.now() + round(PATIENCE_S * NS), self._busy()
+        began, ends, busy = world.now(), world.now() + round(BREAKPOINT_TIMEOUT_S * NS), self._busy()
         hits: list[str] = []
 
         def done() -> bool:
             hits[:] = filter(None, [check()])
             return bool(hits) or world.due_ns > ends or busy()
 
-        def respond() -> Answer:
+        def respond() -> Response:
             election = self._observer.election
             if hits and election.get("text", "").startswith(f"{hits[0]},"):
                 return {"text": election["text"]}  # already timed from the fault that caused it
             if hits:
-                return {"text": f"{hits[0]}{later(world.now() - began)}"}
+                return {"text": f"{hits[0]}{elapsed_text(world.now() - began)}"}
             return {"text": f"not reached within {(world.now() - began) / NS:.3g} s: {self._status()['text']}"}
 
-        return Course(done, respond)
+        return Advance(done, respond)
 
     def _busy(self) -> Callable[[], bool]:
         """Returns a cheap test for whether to pause early, because of a timeout or a new command."""
@@ -94,6 +94,6 @@ class Courses:
         return lambda: world.events % 1024 == 0 and (time.monotonic() > ends_s or self._interrupted())
 
 
-def later(passed_ns: int) -> str:
+def elapsed_text(passed_ns: int) -> str:
     seconds = passed_ns / NS
     return f" ({seconds * 1000:.3g} ms later)" if seconds < 1 else f" ({seconds:.3f} s later)"

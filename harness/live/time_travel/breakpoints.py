@@ -11,11 +11,11 @@ from raftstorm.harness.simulation.inspection import describe_entry
 from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.simulate import Simulation
 
-Seen = Callable[[], str | None]
+Condition = Callable[[], str | None]
 """Evaluated before each event. Returns a description once the condition holds."""
 
 
-class Sight:
+class Observer:
     """The view of the simulation that breakpoints use."""
 
     def __init__(self, simulation: Simulation, network: InFlightMessages, client: InteractiveClient) -> None:
@@ -49,7 +49,7 @@ class Sight:
         return max(((raft.commit, raft.term_at(raft.commit) or 0, raft.id) for raft in rafts), default=(0, 0, ""))
 
 
-def leader_changes(observer: Sight) -> Seen:
+def leader_changes(observer: Observer) -> Condition:
     before = observer.leader
 
     def check() -> str | None:
@@ -59,7 +59,7 @@ def leader_changes(observer: Sight) -> Seen:
     return check
 
 
-def answer(observer: Sight) -> Seen:
+def response_arrives(observer: Observer) -> Condition:
     """Triggers on the response to the user's pending request, or else on any client's."""
     if observer.client.waiting:
         waiting = observer.client.waiting
@@ -68,18 +68,18 @@ def answer(observer: Sight) -> Seen:
 
     def check() -> str | None:
         now = observer.answered
-        return None if now is None or now is before else f"{now.node} responded to {operation_words(now)}"
+        return None if now is None or now is before else f"{now.node} responded to {describe_operation(now)}"
 
     return check
 
 
-def operation_words(event: Event) -> str:
+def describe_operation(event: Event) -> str:
     """Describes an operation, for example "process 3: write r1 = 5"."""
     what = " ".join(filter(None, [event.f, event.key]))
     return f"process {event.process}: {what}" + ("" if event.value is None else f" = {event.value}")
 
 
-def commit(observer: Sight) -> Seen:
+def entry_commits(observer: Observer) -> Condition:
     before, *_ = observer.committed
 
     def check() -> str | None:
@@ -91,7 +91,7 @@ def commit(observer: Sight) -> Seen:
     return check
 
 
-def message(observer: Sight) -> Seen:
+def message_arrives(observer: Observer) -> Condition:
     """Triggers when a message reaches a node, or a response reaches the user."""
     before, answered = observer.network.arrived, observer.client.answered
 
@@ -104,7 +104,7 @@ def message(observer: Sight) -> Seen:
     return check
 
 
-def finding(observer: Sight) -> Seen:
+def violation_occurs(observer: Observer) -> Condition:
     before = len(observer.outcome.findings)
 
     def check() -> str | None:
@@ -114,10 +114,10 @@ def finding(observer: Sight) -> Seen:
     return check
 
 
-CONDITIONS: Final[Mapping[str, Callable[[Sight], Seen]]] = {
+CONDITIONS: Final[Mapping[str, Callable[[Observer], Condition]]] = {
     "leader changes": leader_changes,
-    "answer": answer,
-    "commit": commit,
-    "message": message,
-    "finding": finding,
+    "answer": response_arrives,
+    "commit": entry_commits,
+    "message": message_arrives,
+    "finding": violation_occurs,
 }

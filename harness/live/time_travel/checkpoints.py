@@ -18,18 +18,18 @@ import msgspec
 
 from raftstorm.harness.simulation.forking import fork
 
-EVENTS: Final = 5000
+INITIAL_INTERVAL: Final = 5000
 """The initial distance between checkpoints. Replaying it takes about 0.1 s."""
-MOST_COPIES: Final = 64
-FURTHER: Final = 16
+MAX_CHECKPOINTS: Final = 64
+DOUBLE_AFTER: Final = 16
 """The distance doubles after each group of this many checkpoints."""
 NEVER: Final = 2**63 - 1
 """An event number that is never reached."""
-GO_BACK: Final = 3
+EXIT_REWIND: Final = 3
 """The exit code of a process that has written a rewind target."""
 
 
-class Moment(msgspec.Struct, frozen=True):
+class LoggedCommand(msgspec.Struct, frozen=True):
     """A command and when it was issued. `acts` is False if it only advanced time and needs no replay."""
 
     event: int
@@ -39,10 +39,10 @@ class Moment(msgspec.Struct, frozen=True):
     acts: bool = True
 
 
-class Way(msgspec.Struct, frozen=True):
+class SeekTarget(msgspec.Struct, frozen=True):
     """Where to pause: at `at_ns` or before event number `event`, whichever comes first."""
 
-    commands: tuple[Moment, ...]
+    commands: tuple[LoggedCommand, ...]
     """All commands issued up to the target."""
     event: int
     at_ns: int
@@ -52,35 +52,35 @@ class Way(msgspec.Struct, frozen=True):
     """True if the rewind recovers from a crashed child rather than following a command."""
 
 
-class Past:
+class Checkpoints:
     def __init__(self) -> None:
         self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - shared with all forks
         self._count = 0
         self.due = 0
         """The event number of the next checkpoint."""
 
-    def take(self, commands: tuple[Moment, ...], event: int, at_ns: int) -> Way | None:
+    def take(self, commands: tuple[LoggedCommand, ...], event: int, at_ns: int) -> SeekTarget | None:
         """Takes a checkpoint. Returns None at first, and a target each time the simulation rewinds to here."""
         self._count += 1
-        interval = EVENTS << self._count // FURTHER
-        self.due = event + interval if self._count < MOST_COPIES else NEVER
+        interval = INITIAL_INTERVAL << self._count // DOUBLE_AFTER
+        self.due = event + interval if self._count < MAX_CHECKPOINTS else NEVER
         gc.collect()
         gc.freeze()  # keeps the collector from dirtying shared pages
-        here, target = Way(commands, event, at_ns, {}), None
+        here, target = SeekTarget(commands, event, at_ns, {}), None
         while (child := fork()) != 0:
             earlier, target = target, self._wait_for_target(child, here)
             if earlier is not None and earlier.lost and target.lost:
                 os._exit(1)  # two crashes in a row
         return target
 
-    def rewind(self, target: Way) -> NoReturn:
+    def rewind(self, target: SeekTarget) -> NoReturn:
         """Exits this process, so that an earlier checkpoint takes over and seeks the target."""
         self._file.seek(0)
         self._file.truncate()
         self._file.write(msgspec.json.encode(target))
-        os._exit(GO_BACK)
+        os._exit(EXIT_REWIND)
 
-    def _wait_for_target(self, child: int, here: Way) -> Way:
+    def _wait_for_target(self, child: int, here: SeekTarget) -> SeekTarget:
         """Waits for the child and returns its target. Exits if the run is over or the target is earlier."""
         _, status = os.waitpid(child, 0)
         code = os.waitstatus_to_exitcode(status)
@@ -88,10 +88,10 @@ class Past:
             os._exit(0)
         self._file.seek(0)
         written = self._file.read()
-        if code != GO_BACK or not written:
+        if code != EXIT_REWIND or not written:
             lost = f"The simulator process exited ({code}); rewound to {here.at_ns / 1e9:.3f} s."
             return msgspec.structs.replace(here, response={"error": lost}, lost=True)
-        target = msgspec.json.decode(written, type=Way)
+        target = msgspec.json.decode(written, type=SeekTarget)
         if len(target.commands) < len(here.commands) or target.event < here.event or target.at_ns < here.at_ns:
-            os._exit(GO_BACK)
+            os._exit(EXIT_REWIND)
         return target

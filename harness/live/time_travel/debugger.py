@@ -14,48 +14,50 @@ import msgspec
 
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.live.time_travel import inspection
-from raftstorm.harness.live.time_travel.advance import Answer, Course, Courses, later
-from raftstorm.harness.live.time_travel.breakpoints import Sight
-from raftstorm.harness.live.time_travel.checkpoints import NEVER, Moment, Past, Way
-from raftstorm.harness.live.time_travel.simulator_connection import Line
-from raftstorm.harness.live.time_travel.stepping_world import StandingWorld
+from raftstorm.harness.live.time_travel.advance import Advance, Response, Stepper, elapsed_text
+from raftstorm.harness.live.time_travel.breakpoints import Observer
+from raftstorm.harness.live.time_travel.checkpoints import NEVER, Checkpoints, LoggedCommand, SeekTarget
+from raftstorm.harness.live.time_travel.simulator_connection import SimulatorConnection
+from raftstorm.harness.live.time_travel.stepping_world import SteppingWorld
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.steering import parser
-from raftstorm.harness.run.steering.controller import STOPPING, Steering, status_answer
+from raftstorm.harness.run.steering.controller import STOPPING, Controller, status_response
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.simulate import Simulation
 from raftstorm.harness.world.virtual import NS
 
-Note = Callable[[Sequence[Moment], int], object]
+SavePosition = Callable[[Sequence[LoggedCommand], int], object]
 """A callback that stores the state-changing commands so far and the current time."""
 
 
-class Player:
+class Debugger:
     """First pauses at `opening`, or at the main phase. `save` lets a killed run be reopened where it was."""
 
-    def __init__(self, plan: Plan, channel: Line, save: Note, opening: Way | None = None) -> None:
+    def __init__(
+        self, plan: Plan, channel: SimulatorConnection, save: SavePosition, opening: SeekTarget | None = None
+    ) -> None:
         experiment = plan.experiment
         assert experiment.seed is not None
         self._channel = channel
         self._save = save
-        self._world = StandingWorld(experiment.seed, experiment.forks, self._before_event)
-        self.post = InFlightMessages()
-        self.simulation = Simulation(plan, self.post, world=self._world, steered=True)
+        self._world = SteppingWorld(experiment.seed, experiment.forks, self._before_event)
+        self.messages_in_flight = InFlightMessages()
+        self.simulation = Simulation(plan, self.messages_in_flight, world=self._world, steered=True)
         self._client = InteractiveClient(self.simulation.cluster, plan.workloads)
-        self._observer = Sight(self.simulation, self.post, self._client)
-        self._stepper = Courses(self._world, self._observer, self._status, channel.has_input)
-        self._checkpoints = Past()
-        self._commands: tuple[Moment, ...] = ()
+        self._observer = Observer(self.simulation, self.messages_in_flight, self._client)
+        self._stepper = Stepper(self._world, self._observer, self._status, channel.has_input)
+        self._checkpoints = Checkpoints()
+        self._commands: tuple[LoggedCommand, ...] = ()
         """Every command that has advanced or changed the simulation."""
         self._saved: tuple[int, int] | None = None
         """The command count and time last saved, or None if they are out of date."""
-        self._to_replay: deque[Moment] = deque()
+        self._to_replay: deque[LoggedCommand] = deque()
         """The commands left to replay during a seek."""
         self._seeking = False
         """True during a seek, when no events are published."""
-        self._advance = Course(self._is_ready, self._ready_response) if opening is None else self._seek(opening)
+        self._advance = Advance(self._is_ready, self._ready_response) if opening is None else self._seek(opening)
         self._phases = 0
         self._findings = 0
         self._ending = False
@@ -65,11 +67,11 @@ class Player:
         self._finished = False
 
     @property
-    def by_hand(self) -> list[Moment]:
+    def manual_commands(self) -> list[LoggedCommand]:
         """The commands that changed the simulation."""
         return [command for command in self._commands if command.acts]
 
-    def play(self) -> None:
+    def run(self) -> None:
         """Runs until `stop`. A simulation that has ended can still be inspected and rewound."""
         self.simulation.run()
         self._finished = True
@@ -123,7 +125,7 @@ class Player:
             self._publish({"event": "status", "at_s": self._now_s, **self._status()})
         self._channel.send({**response, "at_s": self._now_s})
 
-    def _read_commands(self) -> Course:
+    def _read_commands(self) -> Advance:
         """Executes commands until one of them advances time."""
         while True:
             self._save_position()
@@ -132,7 +134,7 @@ class Player:
                 result = self._execute(words)
             except RaftstormError as error:
                 result = {"error": str(error)}
-            if isinstance(result, Course):
+            if isinstance(result, Advance):
                 return result
             self._channel.send({**result, "at_s": self._now_s})
 
@@ -145,7 +147,7 @@ class Player:
             or (now - self._saved[1] > NS)
         ):
             self._saved = count, now
-            self._save(self.by_hand, now)
+            self._save(self.manual_commands, now)
 
     def _publish_changes(self) -> None:
         """Publishes new phases, leaders and invariant violations."""
@@ -166,14 +168,14 @@ class Player:
             self._findings = len(outcome.findings)
             self._publish({"event": "finding", "at_s": self._now_s, "text": outcome.findings[-1].text})
 
-    def _publish(self, event: Answer) -> None:
+    def _publish(self, event: Response) -> None:
         if not self._seeking:
             self._channel.send(event)
 
     def _is_ready(self) -> bool:
         return self._phase == "main" and self._world.due_ns > self._world.now()
 
-    def _ready_response(self) -> Answer:
+    def _ready_response(self) -> Response:
         return {"text": f"paused at {self._now_s:.3f} s"}
 
     @property
@@ -186,13 +188,13 @@ class Player:
         return round(self._world.now() / NS, 6)
 
     @property
-    def _controller(self) -> Steering | None:
+    def _controller(self) -> Controller | None:
         conductor = self.simulation.conductor
         return None if conductor is None else conductor.steering
 
     # Commands.
 
-    def _execute(self, words: Sequence[str]) -> Answer | Course:
+    def _execute(self, words: Sequence[str]) -> Response | Advance:
         if not words:
             raise BadInput(parser.NO_COMMAND)
         verb, *rest = words
@@ -201,17 +203,17 @@ class Player:
         if verb not in self._verbs and not verb.startswith("-") and not self._finished:
             if self._controller is None:
                 raise BadInput(f"{verb!r} is not available before the first leader is elected.")
-            raise parser.unknown(verb, self._verbs, "command")
+            raise parser.unknown_word(verb, self._verbs, "command")
         if self._finished:
             if verb == "stop":
                 return self._end()
             return {"error": "The run has ended: use back or stop.", "ended": True}
         advance = self._check(verb, rest)
-        command = Moment(self._world.events, self._world.now(), tuple(words), acts=advance is None)
+        command = LoggedCommand(self._world.events, self._world.now(), tuple(words), acts=advance is None)
         self._commands = (*self._commands, command)
         return self._end() if verb == "stop" else advance or self._apply(words)
 
-    def _check(self, verb: str, rest: Sequence[str]) -> Course | None:
+    def _check(self, verb: str, rest: Sequence[str]) -> Advance | None:
         """Validates a command, and returns its advance if it only moves time. Raises BadInput."""
         if verb == "run":
             return self._stepper.run(rest)
@@ -228,21 +230,21 @@ class Player:
         others = [] if self._controller is None else self._controller.verbs
         return list(dict.fromkeys(["run", "step", *_UNLOGGED, "ask", *_MESSAGE_COMMANDS, "stop", *others]))
 
-    def _apply(self, words: Sequence[str]) -> Answer | Course:
+    def _apply(self, words: Sequence[str]) -> Response | Advance:
         """Applies a state-changing command. This must be deterministic, since seeks replay it."""
         verb, *rest = words
         if verb == "ask":
             return {"text": self._client.ask(rest, self._on_client_response)}
         if verb in _MESSAGE_COMMANDS:
             action, done = _MESSAGE_COMMANDS[verb]
-            messages = [self.post.letter(number) for number in self._numbers(verb, rest)]
+            messages = [self.messages_in_flight.letter(number) for number in self._numbers(verb, rest)]
             for message in messages:
-                action(self.post, message.number)
+                action(self.messages_in_flight, message.number)
             return {"text": "\n".join(f"{done}: {message}" for message in messages)}
         if verb == "stop":
             return self._stop()
         if verb == "heal":
-            self.post.let_go()
+            self.messages_in_flight.let_go()
         return self._steer(words)
 
     def _on_client_response(self, text: str) -> None:
@@ -251,50 +253,50 @@ class Player:
     def _numbers(self, verb: str, rest: Sequence[str]) -> list[int]:
         if not rest or not all(word.isdigit() for word in rest):
             raise BadInput(f"{verb} takes one or more message numbers: `messages` lists them.")
-        return [self.post.letter(int(word)).number for word in dict.fromkeys(rest)]
+        return [self.messages_in_flight.letter(int(word)).number for word in dict.fromkeys(rest)]
 
-    def _steer(self, words: Sequence[str]) -> Course:
+    def _steer(self, words: Sequence[str]) -> Advance:
         steering, world = self._controller, self._world
         assert steering is not None
-        response: Answer = {}
+        response: Response = {}
         began = world.now()
 
-        async def obey() -> None:
+        async def execute() -> None:
             try:
-                response.update(await steering.obey(words))
+                response.update(await steering.execute(words))
             except RaftstormError as error:
                 response["error"] = str(error)
             except Exception as error:
                 response["error"] = f"Internal error: {type(error).__name__}: {error}"
 
-        def respond() -> Answer:
+        def respond() -> Response:
             if "text" in response and (passed := world.now() - began):
-                response["text"] += later(passed)
+                response["text"] += elapsed_text(passed)
             return response
 
-        task = world.spawn(obey(), name="by-hand")
-        return Course(lambda: task.done() and world.due_ns > world.now(), respond, rewind_on_error=True)
+        task = world.spawn(execute(), name="by-hand")
+        return Advance(lambda: task.done() and world.due_ns > world.now(), respond, rewind_on_error=True)
 
-    def _stop(self) -> Answer:
+    def _stop(self) -> Response:
         self._ending = True
-        self.post.let_go()
+        self.messages_in_flight.let_go()
         if self._controller is not None and self._phase == "main":
             self._controller.finish()
         return {"text": STOPPING} if self._controller is None else self._controller.stop_response()
 
-    def _end(self) -> Course:
+    def _end(self) -> Advance:
         """Handles `stop` by running the simulation to its end."""
         self._detached = True
         self._channel.send({"text": "checking the history"} if self._finished else self._stop())
-        return Course(lambda: False, dict)
+        return Advance(lambda: False, dict)
 
     # Time.
 
-    def _step(self, rest: Sequence[str]) -> Course:
-        parser.check_alone("step", rest)
+    def _step(self, rest: Sequence[str]) -> Advance:
+        parser.check_no_arguments("step", rest)
         return self._stepper.until("message")
 
-    def _back(self, rest: Sequence[str]) -> Answer:
+    def _back(self, rest: Sequence[str]) -> Response:
         if not rest:
             if not self._commands:
                 raise BadInput("There is no command to take back. To rewind by time, use back 1s.")
@@ -305,14 +307,14 @@ class Player:
         if seconds <= 0 or at_ns < 0 or len(rest) > 1:
             raise BadInput(f"back takes up to {self._now_s:g} s, or no argument to take back the last command.")
         commands = tuple(command for command in self._commands if command.at_ns <= at_ns)
-        self._checkpoints.rewind(Way(commands, NEVER, at_ns, {"text": f"rewound to {at_ns / NS:.3f} s"}))
+        self._checkpoints.rewind(SeekTarget(commands, NEVER, at_ns, {"text": f"rewound to {at_ns / NS:.3f} s"}))
 
-    def _undo_last_command(self, response: Answer) -> NoReturn:
+    def _undo_last_command(self, response: Response) -> NoReturn:
         """Rewinds to just before the last command."""
         *commands, last = self._commands
-        self._checkpoints.rewind(Way(tuple(commands), last.event, last.at_ns, response))
+        self._checkpoints.rewind(SeekTarget(tuple(commands), last.event, last.at_ns, response))
 
-    def _seek(self, target: Way) -> Course:
+    def _seek(self, target: SeekTarget) -> Advance:
         """Replays from this checkpoint up to the target."""
         self._to_replay = deque(target.commands[len(self._commands) :])
         self._seeking = True
@@ -322,54 +324,56 @@ class Player:
         def done() -> bool:
             return not self._to_replay and (world.events >= target.event or world.due_ns > target.at_ns)
 
-        return Course(done, lambda: target.response, target.at_ns)
+        return Advance(done, lambda: target.response, target.at_ns)
 
     # Inspection.
 
-    def _status(self, rest: Sequence[str] = ()) -> Answer:
-        parser.check_alone("status", rest)
+    def _status(self, rest: Sequence[str] = ()) -> Response:
+        parser.check_no_arguments("status", rest)
         if self._controller is None:
             return {"text": f"{self._now_s:.3f} s: {self._phase}", "status": None, "finished": self._finished}
-        return status_answer({**self._controller.status(), "nodes": inspection.standing(self.simulation.cluster)})
+        return status_response(
+            {**self._controller.status(), "nodes": inspection.node_statuses(self.simulation.cluster)}
+        )
 
-    def _words(self, rest: Sequence[str] = ()) -> Answer:
-        parser.check_alone("words", rest)
-        others = {} if self._controller is None else _run_synchronously(self._controller.obey(["words"]))
+    def _words(self, rest: Sequence[str] = ()) -> Response:
+        parser.check_no_arguments("words", rest)
+        others = {} if self._controller is None else _run_synchronously(self._controller.execute(["words"]))
         return {**others, "text": ", ".join(self._verbs), "verbs": self._verbs}
 
-    def _help(self, rest: Sequence[str]) -> Answer:
+    def _help(self, rest: Sequence[str]) -> Response:
         return {"text": help_text(rest, self._words().get("kinds", {}), simulated=True)}
 
-    def _messages(self, rest: Sequence[str]) -> Answer:
-        parser.check_alone("messages", rest)
-        return inspection.messages(self.post)
+    def _messages(self, rest: Sequence[str]) -> Response:
+        parser.check_no_arguments("messages", rest)
+        return inspection.messages(self.messages_in_flight)
 
-    def _look(self, rest: Sequence[str]) -> Answer:
-        return inspection.nodes(self.simulation.cluster, self.post, rest)
+    def _look(self, rest: Sequence[str]) -> Response:
+        return inspection.nodes(self.simulation.cluster, self.messages_in_flight, rest)
 
-    def _digest(self, rest: Sequence[str]) -> Answer:
-        parser.check_alone("digest", rest)
-        return {"text": inspection.digest(self.simulation, self.post)}
+    def _digest(self, rest: Sequence[str]) -> Response:
+        parser.check_no_arguments("digest", rest)
+        return {"text": inspection.digest(self.simulation, self.messages_in_flight)}
 
 
-def _run_synchronously(coroutine: Coroutine[Any, Any, Answer]) -> Answer:
+def _run_synchronously(coroutine: Coroutine[Any, Any, Response]) -> Response:
     """Returns the result of a coroutine that never suspends."""
     try:
         coroutine.send(None)
     except StopIteration as finished:
-        response: Answer = finished.value
+        response: Response = finished.value
         return response
     raise AssertionError("the coroutine suspended")
 
 
-_UNLOGGED: Final[dict[str, Callable[[Player, Sequence[str]], Answer]]] = {
-    "back": Player._back,
-    "digest": Player._digest,
-    **dict.fromkeys(HELP_COMMANDS, Player._help),
-    "look": Player._look,
-    "messages": Player._messages,
-    "status": Player._status,
-    "words": Player._words,
+_UNLOGGED: Final[dict[str, Callable[[Debugger, Sequence[str]], Response]]] = {
+    "back": Debugger._back,
+    "digest": Debugger._digest,
+    **dict.fromkeys(HELP_COMMANDS, Debugger._help),
+    "look": Debugger._look,
+    "messages": Debugger._messages,
+    "status": Debugger._status,
+    "words": Debugger._words,
 }
 """Commands that are not logged, because they only inspect or rewind."""
 _MESSAGE_COMMANDS: Final[dict[str, tuple[Callable[[InFlightMessages, int], None], str]]] = {

@@ -15,8 +15,8 @@ from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulation
 from raftstorm.harness.world.virtual import NS
 
-NODE: Final = ("", "role", "term", "vote", "log", "committed", "applied", "votes")
-NUMBERS: Final = ("entry", "term", "log", "committed", "applied")
+NODE_COLUMNS: Final = ("", "role", "term", "vote", "log", "committed", "applied", "votes")
+NUMERIC_COLUMNS: Final = ("entry", "term", "log", "committed", "applied")
 
 
 def nodes(cluster: SimulatedCluster, network: InFlightMessages, names: Sequence[str]) -> dict[str, Any]:
@@ -25,7 +25,7 @@ def nodes(cluster: SimulatedCluster, network: InFlightMessages, names: Sequence[
         inspect_node(cluster, network, name)
         for name in [resolve_node(cluster, word) for word in names] or cluster.names
     ]
-    text = _table([_row(each) for each in state], NODE)
+    text = _table([_row(each) for each in state], NODE_COLUMNS)
     if len(names) == 1 and state[0]["role"] is not None:
         entries = [[entry["index"], entry["term"], entry["text"]] for entry in state[0]["log"]]
         text += f"\n\n{_table(entries, ['entry', 'term', ''])}"
@@ -34,20 +34,20 @@ def nodes(cluster: SimulatedCluster, network: InFlightMessages, names: Sequence[
 
 def _table(rows: Sequence[Sequence[Any]], headers: Sequence[str]) -> str:
     """Formats a compact table for small terminals."""
-    sides = ["right" if name in NUMBERS else "left" for name in headers]
+    sides = ["right" if name in NUMERIC_COLUMNS else "left" for name in headers]
     table: str = tabulate([headers, *rows], tablefmt="plain", colalign=sides)
     return "\n".join(line.rstrip() for line in table.splitlines())
 
 
 def _row(state: Mapping[str, Any]) -> list[Any]:
     if state["role"] is None:
-        return [state["name"], "down", *[""] * (len(NODE) - 2)]
+        return [state["name"], "down", *[""] * (len(NODE_COLUMNS) - 2)]
     role = f"{state['role']}, paused" if state["paused"] else state["role"]
     numbers = [state["last"], state["commit"], state["applied"]]
     return [state["name"], role, state["term"], state["vote"] or "-", *numbers, " ".join(state["votes"])]
 
 
-def standing(cluster: SimulatedCluster) -> list[dict[str, Any]]:
+def node_statuses(cluster: SimulatedCluster) -> list[dict[str, Any]]:
     """Returns the nodes' exact current state, without the delay of status polling."""
     return [_node_status(machine, cluster.world.now()) for machine in cluster.machines.values()]
 

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 import msgspec
 
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.time_travel.stepping_world import StandingWorld
+from raftstorm.harness.live.time_travel.stepping_world import SteppingWorld
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand
-from raftstorm.harness.run.steering.controller import Steering
+from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.record import keep
@@ -34,7 +34,7 @@ def play_back(plan: Plan, folder: RunFolder, tick: Tick) -> None:
 class _Playback:
     def __init__(self, plan: Plan, tick: Tick) -> None:
         assert plan.experiment.seed is not None
-        self._world = StandingWorld(plan.experiment.seed, plan.experiment.forks, self._before_event)
+        self._world = SteppingWorld(plan.experiment.seed, plan.experiment.forks, self._before_event)
         self._pending = deque(plan.commands or ())
         self.executed: list[RecordedCommand] = []
         self.errors: list[str] = []
@@ -61,7 +61,7 @@ class _Playback:
                 self._report(command.words, error)
 
     @property
-    def _steering(self) -> Steering | None:
+    def _steering(self) -> Controller | None:
         coordinator = self.simulation.conductor
         return None if coordinator is None else coordinator.steering
 
@@ -83,7 +83,7 @@ class _Playback:
     async def _steer(self, words: Sequence[str]) -> None:
         assert self._steering is not None
         try:
-            await self._steering.obey(words)
+            await self._steering.execute(words)
         except RaftstormError as error:
             self._report(words, error)
 

@@ -11,8 +11,8 @@ import msgspec
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.validation_messages import describe_validation_error
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.time_travel.checkpoints import NEVER, Moment, Way
-from raftstorm.harness.live.time_travel.simulator_connection import Wanted
+from raftstorm.harness.live.time_travel.checkpoints import NEVER, LoggedCommand, SeekTarget
+from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.errors import StoreError
 from raftstorm.results.format_versions import written_by
@@ -24,12 +24,12 @@ class _StoredSimulation(msgspec.Struct):
 
     asked: Experiment
     findings: list[dict[str, Any]] = []
-    by_hand: tuple[Moment, ...] = ()
+    by_hand: tuple[LoggedCommand, ...] = ()
     stood_ns: int | None = None
     """Where the run was last paused, if it was killed."""
 
 
-def stored_run(folder: RunFolder, into: RunFolder, command: str) -> Wanted:
+def reopen_request(folder: RunFolder, into: RunFolder, command: str) -> StartRequest:
     """Builds the request that replays `folder` as the new run `into`. Raises BadInput."""
     run = folder.run()
     if "simulation" not in run:
@@ -43,22 +43,22 @@ def stored_run(folder: RunFolder, into: RunFolder, command: str) -> Wanted:
     target = _seek_target(folder, run, stored)
     if run.get("version") != version("raftstorm"):
         target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"
-    return Wanted(stored.asked, str(into.path.resolve()), command, target)
+    return StartRequest(stored.asked, str(into.path.resolve()), command, target)
 
 
-def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> Way:
+def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> SeekTarget:
     """Chooses the first that exists of: the point of a kill, the first anomaly, the last command, and the start."""
     if stored.stood_ns is not None:
-        return Way(stored.by_hand, NEVER, stored.stood_ns, {"text": "paused where the run was killed"})
+        return SeekTarget(stored.by_hand, NEVER, stored.stood_ns, {"text": "paused where the run was killed"})
     at_ns, why = min(_anomaly_times(folder, stored), default=(None, ""))
     if at_ns is not None:
         before = tuple(command for command in stored.by_hand if command.at_ns <= at_ns)
-        return Way(before, NEVER, at_ns, {"text": f"paused just before: {why}"})
+        return SeekTarget(before, NEVER, at_ns, {"text": f"paused just before: {why}"})
     paused = {"text": "paused; this run has no anomalies"}
     if stored.by_hand:
         *earlier, last = stored.by_hand
-        return Way(tuple(earlier), last.event, last.at_ns, paused)
-    return Way((), NEVER, _main_ns(run), paused)
+        return SeekTarget(tuple(earlier), last.event, last.at_ns, paused)
+    return SeekTarget((), NEVER, _main_ns(run), paused)
 
 
 def _main_ns(run: Mapping[str, Any]) -> int:

@@ -18,24 +18,26 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.live.control_server import Door
-from raftstorm.harness.live.idle_timeout import until_deserted
-from raftstorm.harness.live.time_travel.reopen import stored_run
-from raftstorm.harness.live.time_travel.simulator_connection import Wanted
+from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.live.idle_timeout import wait_until_idle
+from raftstorm.harness.live.time_travel.reopen import reopen_request
+from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.harness.script import write_script
 from raftstorm.results.store import RunFolder
 
-MOST_BYTES: Final = 64 * 1024 * 1024
+MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 """The response to `messages` can be large."""
 
 
 class VirtualSession:
     """The simulated counterpart of the `Runner` for real nodes."""
 
-    def __init__(self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: Door) -> None:
+    def __init__(
+        self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer
+    ) -> None:
         self._plan = plan
         self._folder = folder
         self._progress = progress
@@ -71,7 +73,7 @@ class VirtualSession:
                 stdin=theirs.fileno(),
                 start_new_session=True,
             )
-        reader, self._writer = await asyncio.open_unix_connection(sock=ours, limit=MOST_BYTES)
+        reader, self._writer = await asyncio.open_unix_connection(sock=ours, limit=MAX_MESSAGE_BYTES)
         idle = asyncio.ensure_future(self._stop_when_unattended())
         opening = asyncio.ensure_future(self._open(request))
         try:
@@ -79,18 +81,18 @@ class VirtualSession:
         finally:
             idle.cancel()
             opening.cancel()
-            self._control.steered_by(None)
+            self._control.set_handler(None)
             self._writer.close()  # makes the simulator process exit
             await process.wait()
 
-    def _start_request(self) -> Wanted:
+    def _start_request(self) -> StartRequest:
         """Builds the start request and stores the run's initial metadata."""
         command = shlex.join(["raftstorm", *sys.argv[1:]])
         experiment = self._plan.experiment
-        request = Wanted(experiment, str(self._folder.path.resolve()), command)
+        request = StartRequest(experiment, str(self._folder.path.resolve()), command)
         if experiment.opens is not None:
             stored = RunFolder(Path(experiment.opens))
-            request = stored_run(stored, self._folder, command)
+            request = reopen_request(stored, self._folder, command)
             experiment = request.experiment
             if experiment.schedule is not None:
                 self._folder.save_schedule(stored.schedule())
@@ -111,14 +113,14 @@ class VirtualSession:
         )
         return request
 
-    async def _open(self, request: Wanted) -> None:
+    async def _open(self, request: StartRequest) -> None:
         """Starts the simulation, and accepts commands once it has paused."""
         async with self._lock:
             ready = await self._request(request)
         text = ready.get("text") or ready["error"]  # a checkpoint reports a crash during the seek
         self._display.say(text)
-        self._control.steered_by(self._execute)
-        self._control.tell({"event": "still", **ready, "text": text})
+        self._control.set_handler(self._execute)
+        self._control.publish({"event": "still", **ready, "text": text})
 
     async def _receive(self, reader: asyncio.StreamReader) -> None:
         """Dispatches the simulator's messages until it has stored the run."""
@@ -136,16 +138,16 @@ class VirtualSession:
             elif self._ending:  # a crash after `stop` cannot be recovered
                 break
             else:  # a checkpoint took over after a crash
-                self._control.tell({"event": "back", "at_s": message.get("at_s"), "text": message.get("error", "")})
+                self._control.publish({"event": "back", "at_s": message.get("at_s"), "text": message.get("error", "")})
         raise CannotRun("The simulator exited unexpectedly, and the run was not stored.")
 
     def _forward(self, event: dict[str, Any]) -> None:
         if event["event"] != "phase":
-            self._control.tell(event)
+            self._control.publish(event)
         elif event["text"] != self._phase:  # a rewind repeats the phase
             self._phase = event["text"]
             self._progress.begin(self._phase)
-            self._control.enter(self._phase)
+            self._control.enter_phase(self._phase)
 
     async def _request(self, message: Any) -> dict[str, Any]:
         assert self._writer is not None
@@ -158,7 +160,7 @@ class VirtualSession:
         if list(words) == ["stop"] and not self._ending:  # skips the queue, to interrupt a long `run`
             self._ending = True
             response = await self._request(["stop"])
-            self._control.steered_by(None)
+            self._control.set_handler(None)
             return response
         async with self._lock:
             if self._ending:
@@ -167,7 +169,7 @@ class VirtualSession:
 
     async def _stop_when_unattended(self) -> None:
         timeout_s = self._plan.experiment.unattended
-        await until_deserted(self._control, timeout_s)
+        await wait_until_idle(self._control, timeout_s)
         self._display.say(f"no control client for {timeout_s:g} s: stopping")
         with suppress(OSError):
             await self._execute(["stop"])

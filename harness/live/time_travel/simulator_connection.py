@@ -10,11 +10,11 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.live.time_travel.checkpoints import Way
+from raftstorm.harness.live.time_travel.checkpoints import SeekTarget
 from raftstorm.harness.run.config.experiment import Experiment
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class StartRequest(msgspec.Struct, frozen=True):
     """The first message to the simulator.
 
     `folder` is the run directory, which holds any schedule, and `command` is the user's command line. The simulation
@@ -24,10 +24,10 @@ class Wanted(msgspec.Struct, frozen=True):
     experiment: Experiment
     folder: str
     command: str
-    opening: Way | None = None
+    opening: SeekTarget | None = None
 
 
-class Line:
+class SimulatorConnection:
     """The simulator's end of the connection. The process exits when the other end closes.
 
     It never reads ahead, because a checkpoint that takes over would miss the buffered data.

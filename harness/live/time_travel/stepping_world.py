@@ -8,7 +8,7 @@ from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import VirtualWorld
 
 
-class StandingWorld(VirtualWorld):
+class SteppingWorld(VirtualWorld):
     """Calls `before` ahead of each event. The hook may block, and may change the simulation."""
 
     def __init__(self, seed: int, forks: Sequence[Fork], before: Callable[[], object]) -> None:

@@ -39,7 +39,7 @@ from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
-from raftstorm.harness.run.steering.controller import Steering
+from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.system import ReportsState, Status, System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Queue
@@ -133,8 +133,8 @@ class Coordinator:
 
     def _create_steering(
         self, manual_faults: Mapping[str, FaultKind], environment: Environment, recorder: Recorder
-    ) -> Steering:
-        steering = Steering(
+    ) -> Controller:
+        steering = Controller(
             environment.world,
             manual_faults,
             [node.name for node in environment.nodes],

@@ -13,7 +13,7 @@ from raftstorm.harness.generator.base import NS
 KEPT_S: Final = 60
 
 
-class Second(msgspec.Struct):
+class SecondStats(msgspec.Struct):
     """The operations completed in one second, and the latency of the successful ones."""
 
     at_s: int
@@ -24,14 +24,14 @@ class Second(msgspec.Struct):
     p99_ms: float | None = None
 
 
-class Effects:
+class ClientStats:
     """Accumulates statistics from the recorder's events."""
 
     def __init__(self) -> None:
         self._invoked_ns: dict[int | str, int] = {}
         self._latencies_ns: list[int] = []
-        self._current = Second(0)
-        self._past: deque[Second] = deque(maxlen=KEPT_S)
+        self._current = SecondStats(0)
+        self._past: deque[SecondStats] = deque(maxlen=KEPT_S)
         self.last_ok_ns: int | None = None
         """The time of the last successful operation."""
         self.total = 0
@@ -54,7 +54,7 @@ class Effects:
         else:
             self._current.failed += 1
 
-    def seconds(self, now_ns: int) -> list[Second]:
+    def seconds(self, now_ns: int) -> list[SecondStats]:
         """Returns the complete seconds of the last minute, oldest first."""
         self._move_to(now_ns)
         return list(self._past)
@@ -70,8 +70,8 @@ class Effects:
             return
         self._close()
         first = max(self._current.at_s + 1, second - KEPT_S)
-        self._past.extend(Second(missed) for missed in range(first, second))
-        self._current = Second(second)
+        self._past.extend(SecondStats(missed) for missed in range(first, second))
+        self._current = SecondStats(second)
 
     def _close(self) -> None:
         latencies = sorted(self._latencies_ns)

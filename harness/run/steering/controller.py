@@ -21,29 +21,29 @@ from raftstorm.harness.nemesis.details import roles
 from raftstorm.harness.nemesis.fault import FaultKind
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.steering import parser
-from raftstorm.harness.run.steering.client_stats import Effects
-from raftstorm.harness.run.steering.event_text import sentence
+from raftstorm.harness.run.steering.client_stats import ClientStats
+from raftstorm.harness.run.steering.event_text import describe_event
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.world import Future, World
 from raftstorm.results.report.faults import load_text
 
-LOOK_S: Final = 0.05
-CLOSELY_S: Final = 5.0
+POLL_S: Final = 0.05
+FAST_POLL_PERIOD_S: Final = 5.0
 """For this long after a fault, nodes are polled faster and changes are attributed to the fault."""
-HEAL_S: Final = 30.0
+HEAL_TIMEOUT_S: Final = 30.0
 GAP_NS: Final = 200_000_000
 """The shortest gap in responses that is reported as an outage."""
-MOST_TEXT: Final = 2000
+MAX_NOTE_LENGTH: Final = 2000
 
-OVER: Final = "The command was not executed: the main phase has ended."
+MAIN_PHASE_ENDED: Final = "The command was not executed: the main phase has ended."
 STOPPING: Final = "stopping: healing all faults, then checking the history"
 FEW_OPERATIONS: Final = 100
 
-Told = Callable[[dict[str, Any]], object]
+Listener = Callable[[dict[str, Any]], object]
 
 
 @dataclass
-class Force:
+class ActiveFault:
     """A fault that is, or may be, in effect."""
 
     fault: str
@@ -54,7 +54,7 @@ class Force:
     until_ns: int | None = None
 
 
-class Steering:
+class Controller:
     """Controls one run. `put` enqueues a nemesis command, and `give_up` makes the nemesis lift all faults."""
 
     def __init__(
@@ -79,13 +79,13 @@ class Steering:
         self.finish = finish
         """Ends the main phase gracefully."""
         self._load = self._initial_load = load
-        self._stats = Effects()
-        self._listeners: list[Told] = []
-        self._active: dict[str, Force] = {}
+        self._stats = ClientStats()
+        self._listeners: list[Listener] = []
+        self._active: dict[str, ActiveFault] = {}
         self._pending: dict[tuple[str, str], Future[Event]] = {}
         self._closed = False
         self._count = 0
-        self._last: parser.Asked | None = None
+        self._last: parser.FaultRequest | None = None
         self._leader: tuple[str, int] | None = None
         self._last_change: tuple[int, str] | None = None
         """The time and description of the latest start or end of a fault."""
@@ -98,28 +98,28 @@ class Steering:
 
     # Commands.
 
-    async def obey(self, request: Sequence[str]) -> dict[str, Any]:
+    async def execute(self, request: Sequence[str]) -> dict[str, Any]:
         """Executes a command and returns its response. Raises BadInput if it is invalid or fails."""
         if self._closed and list(request) != ["words"]:
-            raise BadInput(OVER)
+            raise BadInput(MAIN_PHASE_ENDED)
         if not request:
             raise BadInput(parser.NO_COMMAND)
         verb, *rest = request
         if verb in _VERBS:
             response: dict[str, Any] = await _VERBS[verb](self, rest)
             return response
-        if verb not in self._kinds and verb not in parser.SHORT and not verb.startswith("-"):
+        if verb not in self._kinds and verb not in parser.SHORTCUTS and not verb.startswith("-"):
             if verb in plugins.names("fault"):
                 raise BadInput(f"This run does not support {verb} faults. Available: {', '.join(self._kinds)}.")
-            raise parser.unknown(verb, self.verbs, "command")
+            raise parser.unknown_word(verb, self.verbs, "command")
         return await self._inject(parser.fault(request, self._kinds, self._nodes))
 
     @property
     def verbs(self) -> list[str]:
         """The commands available in this run."""
-        return [*self._kinds, *parser.SHORT, *_VERBS]
+        return [*self._kinds, *parser.SHORTCUTS, *_VERBS]
 
-    async def _inject(self, request: parser.Asked) -> dict[str, Any]:
+    async def _inject(self, request: parser.FaultRequest) -> dict[str, Any]:
         self._count += 1
         fault = f"h{self._count}"
         begin = Begin(fault, request.kind, request.variant, insist=True, once=True, exact=request.exact)
@@ -128,17 +128,17 @@ class Steering:
         except BadInput as error:
             raise BadInput(f"{str(error).rstrip('.')}.") from error
         self._last = request
-        self._monitor.poll_faster(CLOSELY_S)
+        self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         event = await self._submit(fault, "begin", begin)
         if event.type is EventType.FAIL:
             self._put(End(fault))  # it may have been partly applied
-            raise BadInput(f"{sentence(event)}.")
+            raise BadInput(f"{describe_event(event)}.")
         if request.seconds is not None:
             if fault in self._active:  # unless a concurrent `heal` has lifted it
                 self._active[fault].until_ns = event.time + round(request.seconds * NS)
             self._world.spawn(self._end_after(fault, request.seconds), name=f"end-{fault}")
         lasts = "until undone" if request.seconds is None else f"for {request.seconds:g} s"
-        text = f"{sentence(event)} ({fault}, {lasts})"
+        text = f"{describe_event(event)} ({fault}, {lasts})"
         if event.type is not EventType.OK:  # possibly active, but unverified
             raise BadInput(f"{text}.")
         return self._fault_response(event, text)
@@ -164,13 +164,13 @@ class Steering:
 
     async def _undo(self, rest: Sequence[str]) -> dict[str, Any]:
         active = self._select_fault(rest)
-        self._monitor.poll_faster(CLOSELY_S)
+        self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         event = await self._submit(active.fault, "end", End(active.fault))
         if event.type is not EventType.OK:
-            raise BadInput(f"{sentence(event)}.")
-        return self._fault_response(event, f"{sentence(event)} ({active.fault})")
+            raise BadInput(f"{describe_event(event)}.")
+        return self._fault_response(event, f"{describe_event(event)} ({active.fault})")
 
-    def _select_fault(self, rest: Sequence[str]) -> Force:
+    def _select_fault(self, rest: Sequence[str]) -> ActiveFault:
         if not self._active:
             raise BadInput("No fault is active.")
         if not rest:
@@ -182,16 +182,16 @@ class Steering:
         return self._active[wanted]
 
     async def _heal(self, rest: Sequence[str]) -> dict[str, Any]:
-        parser.check_alone("heal", rest)
+        parser.check_no_arguments("heal", rest)
         drawn, self.drawn = self.drawn, False
-        self._monitor.poll_faster(CLOSELY_S)
+        self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         self._give_up()
-        ends_ns = self._world.now() + round(HEAL_S * NS)
+        ends_ns = self._world.now() + round(HEAL_TIMEOUT_S * NS)
         while self._active and self._world.now() < ends_ns:
-            await self._world.sleep(LOOK_S)
+            await self._world.sleep(POLL_S)
         if self._active:
             stuck = "; ".join(active.text for active in self._active.values())
-            raise BadInput(f"After {HEAL_S:g} s these faults are still active: {stuck}.")
+            raise BadInput(f"After {HEAL_TIMEOUT_S:g} s these faults are still active: {stuck}.")
         return {"text": "all faults healed" + ("; random faults are off until `drawn on`" if drawn else "")}
 
     async def _again(self, rest: Sequence[str]) -> dict[str, Any]:
@@ -199,8 +199,8 @@ class Steering:
             raise BadInput("There is no earlier fault to repeat.")
         seconds = self._last.seconds
         if rest:
-            others, seconds = parser.lasting(["again", *rest])
-            parser.check_alone("again", others[1:])
+            others, seconds = parser.split_duration(["again", *rest])
+            parser.check_no_arguments("again", others[1:])
         return await self._inject(self._last._replace(seconds=seconds))
 
     async def _set_load(self, rest: Sequence[str]) -> dict[str, Any]:
@@ -212,8 +212,8 @@ class Steering:
 
     async def _note(self, rest: Sequence[str]) -> dict[str, Any]:
         text = " ".join(rest).strip()
-        if not text or len(text) > MOST_TEXT:
-            raise BadInput(f"note takes a text of up to {MOST_TEXT} characters.")
+        if not text or len(text) > MAX_NOTE_LENGTH:
+            raise BadInput(f"note takes a text of up to {MAX_NOTE_LENGTH} characters.")
         self._put(Note(text))
         return {"text": "noted"}
 
@@ -224,11 +224,11 @@ class Steering:
         return {"text": "random faults are on" if self.drawn else "random faults are off; active ones remain"}
 
     async def _status(self, rest: Sequence[str]) -> dict[str, Any]:
-        parser.check_alone("status", rest)
-        return status_answer(self.status())
+        parser.check_no_arguments("status", rest)
+        return status_response(self.status())
 
     async def _words(self, rest: Sequence[str]) -> dict[str, Any]:
-        parser.check_alone("words", rest)
+        parser.check_no_arguments("words", rest)
         return {
             "text": ", ".join(self.verbs),
             "verbs": self.verbs,
@@ -252,7 +252,7 @@ class Steering:
         return {"text": f"{STOPPING}\n{warning}", "warning": warning}
 
     async def _stop(self, rest: Sequence[str]) -> dict[str, Any]:
-        parser.check_alone("stop", rest)
+        parser.check_no_arguments("stop", rest)
         self.finish()
         return self.stop_response()
 
@@ -260,7 +260,7 @@ class Steering:
         """Fails pending commands and refuses new ones, because the main phase has ended."""
         self._closed = True
         for future in self._pending.values():
-            future.set_exception(BadInput(OVER))
+            future.set_exception(BadInput(MAIN_PHASE_ENDED))
         self._pending.clear()
 
     # Status and events.
@@ -305,7 +305,7 @@ class Steering:
             "seconds": msgspec.to_builtins(self._stats.seconds(now)),
         }
 
-    def listen(self, listener: Told) -> None:
+    def listen(self, listener: Listener) -> None:
         """Subscribes to events, which are dicts with `event`, `at_s` and `text`."""
         self._listeners.append(listener)
 
@@ -322,7 +322,7 @@ class Steering:
 
     def _observe_fault(self, event: Event) -> None:
         if event.f in (LOAD, NOTE):
-            self._publish(event.f, sentence(event))
+            self._publish(event.f, describe_event(event))
             return
         action = event.value.get("action") if isinstance(event.value, Mapping) else None
         if event.fault is None or action not in ("begin", "end"):
@@ -333,11 +333,11 @@ class Steering:
                 self._leader_fault = self._last_change
             return
         fault = event.fault.partition(".")[0]
-        text = sentence(event)
+        text = describe_event(event)
         if action == "end" and event.type is EventType.OK:
             self._active.pop(fault, None)
         elif action == "begin" and event.type is not EventType.FAIL:
-            self._active[fault] = Force(fault, event.f, text, event.time, event.value)
+            self._active[fault] = ActiveFault(fault, event.f, text, event.time, event.value)
         self._publish("fault", text, fault=fault, action=action, outcome=event.type.value)
         future = self._pending.pop((fault, action), None)
         if future is not None:
@@ -352,8 +352,8 @@ class Steering:
             if (now_s := self._world.now() // NS) != published_s:
                 published_s = now_s
                 status = self.status()
-                self._publish("status", status_words(status), status=status)
-            await self._world.sleep(LOOK_S)
+                self._publish("status", status_text(status), status=status)
+            await self._world.sleep(POLL_S)
 
     def _check_leader(self) -> None:
         leader = self._monitor.leader()
@@ -388,17 +388,17 @@ class Steering:
 def _elapsed(now_ns: int, *causes: tuple[int, str] | None) -> tuple[int | None, str]:
     """Returns the milliseconds since the first cause that is recent enough, and a phrase that states them."""
     for time_ns, description in filter(None, causes):
-        if 0 <= now_ns - time_ns <= CLOSELY_S * NS:
+        if 0 <= now_ns - time_ns <= FAST_POLL_PERIOD_S * NS:
             after_ms = round((now_ns - time_ns) / 1e6)
             return after_ms, f", {after_ms} ms after {description}"
     return None, ""
 
 
-def status_answer(status: dict[str, Any]) -> dict[str, Any]:
-    return {"text": f"{status['at_s']:.1f} s: {status_words(status)}", "status": status}
+def status_response(status: dict[str, Any]) -> dict[str, Any]:
+    return {"text": f"{status['at_s']:.1f} s: {status_text(status)}", "status": status}
 
 
-def status_words(status: Mapping[str, Any]) -> str:
+def status_text(status: Mapping[str, Any]) -> str:
     newest = status["seconds"][-1] if status["seconds"] else {"ok": 0, "failed": 0, "p99_ms": None}
     slowest = "" if newest["p99_ms"] is None else f", p99 {newest['p99_ms']:g} ms"
     leaders = [node for node in status["nodes"] if node["role"] == "leader"]
@@ -425,14 +425,14 @@ def _seconds(time_ns: int) -> float:
 
 
 _VERBS: Final = {
-    "undo": Steering._undo,
-    "heal": Steering._heal,
-    "again": Steering._again,
-    "load": Steering._set_load,
-    "note": Steering._note,
-    "drawn": Steering._set_random_faults,
-    "status": Steering._status,
-    "words": Steering._words,
-    **dict.fromkeys(HELP_COMMANDS, Steering._help),
-    "stop": Steering._stop,
+    "undo": Controller._undo,
+    "heal": Controller._heal,
+    "again": Controller._again,
+    "load": Controller._set_load,
+    "note": Controller._note,
+    "drawn": Controller._set_random_faults,
+    "status": Controller._status,
+    "words": Controller._words,
+    **dict.fromkeys(HELP_COMMANDS, Controller._help),
+    "stop": Controller._stop,
 }

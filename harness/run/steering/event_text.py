@@ -10,7 +10,7 @@ from raftstorm.results.report.faults import load_text
 from raftstorm.results.sanitize import printable
 
 
-def sentence(event: Event) -> str:
+def describe_event(event: Event) -> str:
     """Describes the outcome of a fault, a load change or a note."""
     value = event.value if isinstance(event.value, Mapping) else {}
     if event.f == NOTE:

@@ -18,13 +18,13 @@ from raftstorm.harness.nemesis.fault import FaultKind
 NO_COMMAND: Final = "No command was given: `help` lists the commands."
 FOR: Final = "--for"
 HOLD: Final = "--hold"
-USUAL_S: Final = 30.0
-MOST_S: Final = 86_400.0
+DEFAULT_DURATION_S: Final = 30.0
+MAX_DURATION_S: Final = 86_400.0
 _DURATION: Final = re.compile(r"([+-]?\d+(?:\.\d+)?)(ms|s|m|h)?")
 _UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
-class Asked(NamedTuple):
+class FaultRequest(NamedTuple):
     """A requested fault, given by variant or exact parameters. With `seconds` None, it lasts until undone."""
 
     kind: str
@@ -41,32 +41,32 @@ def duration(text: str) -> float:
     return float(match[1]) * _UNITS[match[2] or "s"]
 
 
-def fault(words: Sequence[str], kinds: Mapping[str, FaultKind], nodes: Sequence[str]) -> Asked:
-    rest, seconds = lasting(words)
+def fault(words: Sequence[str], kinds: Mapping[str, FaultKind], nodes: Sequence[str]) -> FaultRequest:
+    rest, seconds = split_duration(words)
     name, *details = rest
-    if name in SHORT:
-        kind, exact = SHORT[name](details, nodes)
+    if name in SHORTCUTS:
+        kind, exact = SHORTCUTS[name](details, nodes)
         _check_kind(kind, kinds)
-        return Asked(kind, None, exact, seconds)
+        return FaultRequest(kind, None, exact, seconds)
     _check_kind(name, kinds)
     variants = kinds[name].variants
     if len(details) == 1 and details[0] in variants:
-        return Asked(name, details[0], None, seconds)
+        return FaultRequest(name, details[0], None, seconds)
     if not details:
         raise BadInput(f"{name} takes a variant ({_abbreviate(variants)}) or target nodes: {', '.join(nodes)}.")
-    return Asked(name, None, _exact(name, details, variants, nodes), seconds)
+    return FaultRequest(name, None, _exact(name, details, variants, nodes), seconds)
 
 
-def check_alone(verb: str, rest: Sequence[str]) -> None:
+def check_no_arguments(verb: str, rest: Sequence[str]) -> None:
     """Raises BadInput if a command that takes no arguments has any."""
     if rest:
         raise BadInput(f"{verb} does not take the argument {rest[0]!r}.")
 
 
-def lasting(words: Sequence[str]) -> tuple[list[str], float | None]:
+def split_duration(words: Sequence[str]) -> tuple[list[str], float | None]:
     """Separates `--for` and `--hold` from the other words. Raises BadInput."""
     rest = [word for word in words if word != HOLD]
-    seconds = None if HOLD in words else USUAL_S
+    seconds = None if HOLD in words else DEFAULT_DURATION_S
     if FOR in rest:
         at = rest.index(FOR)
         if seconds is None:
@@ -75,10 +75,10 @@ def lasting(words: Sequence[str]) -> tuple[list[str], float | None]:
             raise BadInput(f"{FOR} takes a duration: {FOR} 5s.")
         seconds = duration(rest[at + 1])
         del rest[at : at + 2]
-        if not 0 < seconds <= MOST_S:
-            raise BadInput(f"{FOR} must be positive and at most {MOST_S:g} s; use {HOLD} for no limit.")
+        if not 0 < seconds <= MAX_DURATION_S:
+            raise BadInput(f"{FOR} must be positive and at most {MAX_DURATION_S:g} s; use {HOLD} for no limit.")
     if (option := next((word for word in rest if word.startswith("--")), None)) is not None:
-        raise unknown(option, [FOR, HOLD])
+        raise unknown_word(option, [FOR, HOLD])
     if not rest:
         raise BadInput(NO_COMMAND)
     return rest, seconds
@@ -112,11 +112,11 @@ def _exact(kind: str, words: Sequence[str], variants: Mapping[str, Any], nodes: 
         elif any(variant.startswith(f"{word}-") for variant in variants):
             details["shape"] = word
         else:
-            raise unknown(word, [*variants, *nodes, *roles(nodes)])
+            raise unknown_word(word, [*variants, *nodes, *roles(nodes)])
     return details
 
 
-def unknown(word: str, known: Sequence[str], what: str = "argument") -> BadInput:
+def unknown_word(word: str, known: Sequence[str], what: str = "argument") -> BadInput:
     """Builds the error for an unknown word, suggesting the closest known one."""
     nearest = get_close_matches(word, known, n=1, cutoff=0.5)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"expected one of {_abbreviate(known, 12)}."
@@ -159,7 +159,7 @@ def _groups(words: Sequence[str], nodes: Sequence[str]) -> list[list[str]]:
 
 def _node(word: str, nodes: Sequence[str]) -> str:
     if word not in nodes and word not in roles(nodes):
-        raise unknown(word, [*nodes, *roles(nodes)])
+        raise unknown_word(word, [*nodes, *roles(nodes)])
     return word
 
 
@@ -200,7 +200,7 @@ def _both_ways(verb: str, pair: Sequence[str]) -> list[list[str]]:
     return [[pair[0], pair[1]], [pair[1], pair[0]]]
 
 
-SHORT: Final[Mapping[str, Callable[[Sequence[str], Sequence[str]], tuple[str, dict[str, Any]]]]] = {
+SHORTCUTS: Final[Mapping[str, Callable[[Sequence[str], Sequence[str]], tuple[str, dict[str, Any]]]]] = {
     "cut": _cut,
     "isolate": _isolate,
     "delay": _delay,

@@ -1,5 +1,5 @@
 "use strict";
-// The time that a page shows, in microseconds. Whatever is drawn over one axis moves and zooms together.
+// The visible time range, in microseconds. Everything that shares an axis pans and zooms together.
 function TimeAxis(begin, end, least = 50) {
   const listeners = [];
   const axis = {
@@ -16,7 +16,7 @@ function TimeAxis(begin, end, least = 50) {
     all() { axis.show(axis.begin, axis.end); },
     isAll: () => axis.from <= axis.begin && axis.to >= axis.end,
 
-    // For a run that goes on: whoever looks at its end, or at all of it, still does.
+    // Extends the axis of a run in progress. A view of its end, or of the whole run, follows along.
     grow(to) {
       const atEnd = axis.to >= axis.end, whole = axis.isAll(), more = Math.max(to - axis.end, 0);
       axis.end += more;
@@ -29,7 +29,7 @@ function TimeAxis(begin, end, least = 50) {
   return axis;
 }
 
-// Round times, about 130 pixels apart, with just the decimals that tell them apart.
+// Round times, about 130 pixels apart, with just enough decimals to distinguish them.
 TimeAxis.ticks = ({ from, to }, width) => {
   const step = TimeAxis.round((to - from) / Math.max(width / 130, 1));
   const decimals = Math.max(0, Math.min(6, Math.ceil(-Math.log10(step / 1e6) - 1e-9))), found = [];
@@ -43,8 +43,8 @@ TimeAxis.round = (least) => {
   return [1, 2, 5, 10].map((digit) => digit * power).find((step) => step >= least * (1 - 1e-9));
 };
 
-// What somebody looks at, as the end of the page's address: #t=61.70-61.82&op=9947&q=key:r8 (seconds, an event, a
-// search). Other endings name a place on the page.
+// Encodes the current view as a URL fragment: #t=61.70-61.82&op=9947&q=key:r8 (seconds, event index and query).
+// Other fragments are ordinary anchors.
 const Address = {
   read() {
     const parts = {};
@@ -57,7 +57,7 @@ const Address = {
     return parts;
   },
 
-  // As many decimals as tell the ends apart.
+  // Uses just enough decimals to distinguish the two ends.
   time({ from, to }) {
     const decimals = Math.max(0, Math.min(6, Math.ceil(2 - Math.log10((to - from) / 1e6))));
     return `${(from / 1e6).toFixed(decimals)}-${(to / 1e6).toFixed(decimals)}`;
@@ -65,7 +65,7 @@ const Address = {
 
   write(parts) {
     const plain = (text) => encodeURIComponent(text).replace(/%(3A|2C|2F)/g, decodeURIComponent);
-    const told = Object.entries(parts).filter(([, text]) => text).map(([name, text]) => `${name}=${plain(text)}`);
-    history.replaceState(null, "", told.length ? `#${told.join("&")}` : location.href.split("#")[0]);
+    const fields = Object.entries(parts).filter(([, text]) => text).map(([name, text]) => `${name}=${plain(text)}`);
+    history.replaceState(null, "", fields.length ? `#${fields.join("&")}` : location.href.split("#")[0]);
   },
 };

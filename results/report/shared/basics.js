@@ -1,5 +1,5 @@
 "use strict";
-// What every script of a page uses: embedded data, colours of the theme, elements, words for times, and pointers.
+// Helpers for all scripts: embedded data, theme colours, DOM elements, time formatting and pointer input.
 const Raftstorm = (() => {
   const MONO = 'ui-monospace, Menlo, Consolas, "DejaVu Sans Mono", monospace';
   const themeListeners = [], colours = new Map(), probe = document.createElement("i");
@@ -17,7 +17,7 @@ const Raftstorm = (() => {
   function themeChanged() { colours.clear(); themeListeners.forEach((listener) => listener()); }
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", themeChanged);
 
-  // Paper is white. Listeners are called in order: whoever draws before printing finds the colours of paper.
+  // Printing uses the light theme. This listener is registered first, so that later ones draw in the print colours.
   let theme;
   addEventListener("beforeprint", () => { theme = document.documentElement.dataset.theme; document.documentElement.dataset.theme = "light"; colours.clear(); });
   addEventListener("afterprint", () => {
@@ -31,7 +31,7 @@ const Raftstorm = (() => {
     return made;
   }
 
-  // However often it is called before the next frame, it is done once then.
+  // Returns a function that runs the action at most once per animation frame.
   function oncePerFrame(act) {
     let scheduled = false;
     return () => {
@@ -48,7 +48,7 @@ const Raftstorm = (() => {
     return us >= 1e3 ? `${+(us / 1e3).toPrecision(3)} ms` : `${+us.toPrecision(3)} µs`;
   }
 
-  // Where an event is, relative to an element.
+  // Returns a pointer event's position relative to an element.
   function at(event, target) {
     const box = target.getBoundingClientRect();
     return [event.clientX - box.left, event.clientY - box.top];
@@ -67,7 +67,7 @@ const Raftstorm = (() => {
     });
   }
 
-  // Sideways it moves; with ctrl, or once the target has the focus, it zooms. Else the page scrolls.
+  // A horizontal wheel pans. A vertical one zooms with ctrl or focus, and otherwise scrolls the page.
   function wheel(target, { move, zoom, time }) {
     target.addEventListener("wheel", (event) => {
       const sideways = Math.abs(event.deltaX) > Math.abs(event.deltaY) || event.shiftKey;
@@ -79,7 +79,7 @@ const Raftstorm = (() => {
     target.addEventListener("dblclick", (event) => zoom(0.25, time(at(event, target)[0])));
   }
 
-  // Beside the pointer, inside its frame.
+  // Positions a tooltip next to the pointer, within its frame.
   function place(tooltip, target, px, py) {
     const frame = target.getBoundingClientRect();
     tooltip.style.left = `${Math.max(0, Math.min(px + 14, frame.width - tooltip.offsetWidth - 6))}px`;
@@ -88,7 +88,7 @@ const Raftstorm = (() => {
 
   function lines(texts) { return texts.flatMap((text, k) => k ? [document.createElement("br"), text] : [text]); }
 
-  // Spans in as few lanes as can be, so that none overlap in a lane: each span's lane.
+  // Packs spans into as few lanes as possible without overlap, and returns each span's lane.
   function lanes(spans) {
     const limits = [];
     return spans.map((span) => {
@@ -99,7 +99,7 @@ const Raftstorm = (() => {
     });
   }
 
-  // Pages that are not served by this machine over https may be denied the clipboard: then by way of a selection.
+  // Copies text, falling back to a selection where the clipboard API is unavailable.
   function copy(text, button) {
     const name = button.textContent, done = () => { button.textContent = "Copied"; setTimeout(() => { button.textContent = name; }, 1500); };
     const selecting = () => {
@@ -113,7 +113,7 @@ const Raftstorm = (() => {
     navigator.clipboard ? navigator.clipboard.writeText(text).then(done, selecting) : selecting();
   }
 
-  // Shows something that may be folded away, in however many folds.
+  // Opens all collapsed sections around an element.
   function reveal(target) {
     for (let fold = target.closest("details"); fold; fold = fold.parentElement.closest("details")) fold.open = true;
     target.scrollIntoView();

@@ -1,9 +1,9 @@
 "use strict";
-// Tracks below each other over one time axis, on a canvas that is dragged, zoomed and read with mouse, fingers or keys.
+// Draws stacked tracks over one time axis on a canvas, with mouse, touch and keyboard control.
 //
-// A track is an object: `name`; `height` in pixels; `draw(pen, top, height)`; and if it has anything to tell, `about(time,
-// y, near)`, with y from its top and `near` the microseconds that still count as hit: null, or { lines, ... }, which is
-// handed on when it is chosen. `scroll(pixels)` is for tracks that are taller than their height.
+// A track is an object: `name`; `height` in pixels; `draw(pen, top, height)`; and optionally `about(time, y, near)` for
+// tooltips, where y is relative to the track and `near` is the hit tolerance in microseconds. It returns null or
+// { lines, ... }, which is passed to `choose` on a click. `scroll(pixels)` is for tracks that are taller than their height.
 function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], marks = () => [], keys = {}, choose = () => {} } = {}) {
   const { element, colour } = Raftstorm;
   const WHOLE = 22, AXIS = 20, GAP = 7, PAD = 2, PAPER = 700;
@@ -23,7 +23,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
       context.font = `${size}px ${Raftstorm.MONO}`; context.fillStyle = colour(tone); context.textAlign = align;
       context.fillText(words.length > most ? `${words.slice(0, most - 1)}…` : words, px, py);
     },
-    // The longest of some texts that fits.
+    // Draws the longest of the texts that fits.
     fitting(texts, px, py, room, options = {}) {
       const found = texts.find((text) => text.length * (options.size ?? 10) * 0.61 <= room);
       if (found) pen.text(found, px, py, { size: 10, tone: "ink", ...options });
@@ -76,7 +76,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
     pen.box("line", 0, top + height + GAP / 2, width, 1, 0.7);
   }
 
-  // What was in force shades everything below it.
+  // Active faults shade all tracks below them.
   function drawSpans(bottom) {
     for (const span of spans()) {
       const left = Math.max(pen.x(span.from), pen.left), right = Math.min(pen.x(span.to), pen.right);
@@ -93,7 +93,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
     pen.box("line", pen.left - 1, 0, 1, bottom);
   }
 
-  // The whole run in a strip: where marks are, and the part that is shown below.
+  // Draws an overview strip of the whole run, with the marks and the visible range.
   const scale = (time) => pen.left + (time - axis.begin) / (axis.end - axis.begin) * (pen.right - pen.left);
   const unscale = (px) => axis.begin + (px - pen.left) / (pen.right - pen.left) * (axis.end - axis.begin);
   function drawWhole() {
@@ -115,7 +115,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
     return place.track.about(pen.time(px), py - place.top, 4 * (axis.to - axis.from) / (pen.right - pen.left));
   }
 
-  function tell(px, py) {
+  function showTooltip(px, py) {
     const found = hit(px, py);
     tooltip.hidden = !found;
     canvas.style.cursor = found ? "pointer" : "";
@@ -147,7 +147,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
     });
 
   Raftstorm.wheel(canvas, { move: axis.move, zoom: axis.zoom, time: pen.time });
-  canvas.addEventListener("pointermove", (event) => { if (!event.buttons) tell(...Raftstorm.at(event, canvas)); });
+  canvas.addEventListener("pointermove", (event) => { if (!event.buttons) showTooltip(...Raftstorm.at(event, canvas)); });
   canvas.addEventListener("pointerleave", () => { tooltip.hidden = true; });
 
   const all = {
@@ -160,7 +160,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
     all[event.key]();
   });
 
-  // As wide as paper, and as sharp.
+  // Redraws at the width and resolution of the printed page.
   addEventListener("beforeprint", () => { frame.style.width = `${PAPER}px`; sharpness = 3; draw(); });
   addEventListener("afterprint", () => { frame.style.width = ""; sharpness = null; redraw(); });
   axis.onChange(redraw);

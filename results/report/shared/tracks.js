@@ -1,10 +1,10 @@
 "use strict";
-// Kinds of track for a timeline: each a function from data to something that can be drawn (timeline.js says what that is).
+// Constructors for the standard timeline tracks. timeline.js defines the interface of a track.
 const Tracks = (() => {
   const LANE = 16;
   const times = (from, to) => `${Raftstorm.seconds(from, 3)} to ${Raftstorm.seconds(to, 3)}`;
 
-  // Spans with names, in as few lanes as can be. What lies outside of `sure` [from, to] is hatched.
+  // Named spans, packed into lanes. The parts outside `sure` [from, to] are hatched.
   function spans(name, items, { most = 6 } = {}) {
     const lanes = Raftstorm.lanes(items), shown = Math.min(Math.max(...lanes, -1) + 1, most);
     return {
@@ -30,8 +30,8 @@ const Tracks = (() => {
     };
   }
 
-  // A row for each node: a bar while it leads, a line while it follows, amber while it stands for election; nothing
-  // while it is silent. `roles`: [node's number, from, to, role, term].
+  // A row for each node: a bar as leader, a line as follower, amber as candidate, and nothing while it does not
+  // respond. `roles`: [node's number, from, to, role, term].
   function nodes(names, roles) {
     const ROW = 14, tones = { leader: "valid", candidate: "info", "pre-candidate": "info" };
     return {
@@ -48,14 +48,14 @@ const Tracks = (() => {
       },
       about(time, y, near) {
         const row = Math.floor(y / ROW), found = roles.findLast(([node, from, to]) => node === row && from - near <= time && time <= to + near);
-        if (!found) return names[row] ? { lines: [names[row], "does not answer"] } : null;
+        if (!found) return names[row] ? { lines: [names[row], "no response"] } : null;
         const [, from, to, role, term] = found;
         return { lines: [`${names[row]}: ${role}${term === null ? "" : ` in term ${term}`}`, times(from, to)] };
       },
     };
   }
 
-  // Lines over time: { name, tone, times, values }, each value holding until the next time; null is none. `text` tells a
+  // Lines over time: { name, tone, times, values }, each value holding until the next time; null is none. `text` formats a
   // value.
   function curves(name, lines, text, { height = 56 } = {}) {
     let low = 0, high = 0;
@@ -82,24 +82,24 @@ const Tracks = (() => {
         }
       },
       about(time) {
-        const told = lines.map((line) => [line, line.values[after(line.times, time) - 1]]).filter(([, value]) => value !== undefined && value !== null);
-        return told.length ? { lines: [`${name} at ${Raftstorm.seconds(time, 3)}`, ...told.map(([line, value]) => `${line.name}: ${text(value)}`)] } : null;
+        const entries = lines.map((line) => [line, line.values[after(line.times, time) - 1]]).filter(([, value]) => value !== undefined && value !== null);
+        return entries.length ? { lines: [`${name} at ${Raftstorm.seconds(time, 3)}`, ...entries.map(([line, value]) => `${line.name}: ${text(value)}`)] } : null;
       },
     };
   }
 
-  // How many times there are up to a moment; they are sorted.
+  // Counts the sorted times up to the given one.
   function after(sorted, time) {
     let low = 0, high = sorted.length;
     while (low < high) { const middle = (low + high) >> 1; if (sorted[middle] <= time) low = middle + 1; else high = middle; }
     return low;
   }
 
-  // Measures of a history (history.js) in steps of a few pixels, so that they are as fine as what is looked at.
+  // History statistics (history.js) are bucketed by a few pixels, so that their resolution follows the zoom.
   const measured = (history, pen, pixels) => history.measured(pen.axis, TimeAxis.round((pen.axis.to - pen.axis.from) / (pen.right - pen.left) * pixels));
 
-  // Half of the operations that were ok took less than the line, 99 of 100 less than the top of the band. Once there is
-  // room, each operation is a point.
+  // The line is the median latency of successful operations, and the top of the band is p99. When zoomed in, each
+  // operation is a point.
   function latency(history) {
     const HEIGHT = 84, POINTS = 2500, [low, high] = history.decades;
     const level = (us, top) => top + 4 + (high - Math.log10(Math.max(us, 1))) / (high - low) * (HEIGHT - 8);
@@ -123,7 +123,7 @@ const Tracks = (() => {
           const away = ((history.end[i] - time) / near * 4) ** 2 + (level(history.took[i], 0) - y) ** 2;
           if (away < nearest) { nearest = away; best = i; }
         }
-        if (best >= 0) return { lines: history.told(best), operation: best };
+        if (best >= 0) return { lines: history.tooltip(best), operation: best };
         const k = shown.place(time), [p50, p95, p99] = [0.5, 0.95, 0.99].map((share) => shown.quantile(k, share));
         return p50 === null ? null : { lines: [`${times(...shown.span(k))}`, `p50 ${Raftstorm.duration(p50)}, p95 ${Raftstorm.duration(p95)}, p99 ${Raftstorm.duration(p99)}`, `of ${shown.ok(k)} operations that were ok`] };
       },
@@ -148,7 +148,7 @@ const Tracks = (() => {
     }
   }
 
-  // Operations a second, by kind; failed and unknown ones on top.
+  // Operations per second, by kind; failed and unknown ones on top.
   function throughput(history) {
     const HEIGHT = 52;
     let shown = null;
@@ -169,8 +169,8 @@ const Tracks = (() => {
       },
       about(time) {
         const k = shown.place(time), of = (kind) => +(shown.count(k, kind) / shown.step * 1e6).toPrecision(3);
-        const told = history.TONES.map((tone, kind) => of(kind) ? `${{ fail: "failed", info: "unknown", other: "others", txn: "transactions" }[tone] ?? tone}: ${of(kind).toLocaleString("en")}` : "").filter(Boolean);
-        return told.length ? { lines: [`a second, ${times(...shown.span(k))}`, ...told] } : null;
+        const entries = history.TONES.map((tone, kind) => of(kind) ? `${{ fail: "failed", info: "unknown", other: "others", txn: "transactions" }[tone] ?? tone}: ${of(kind).toLocaleString("en")}` : "").filter(Boolean);
+        return entries.length ? { lines: [`operations per second, ${times(...shown.span(k))}`, ...entries] } : null;
       },
     };
   }

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_client import Visitor, going_on, the_one
-from raftstorm.harness.live.control_server import Door
-from raftstorm.harness.live.control_socket import MOST_BYTES, NAME, reachable
-from raftstorm.harness.live.idle_timeout import until_deserted
+from raftstorm.harness.live.control_client import ControlClient, active_runs, select_run
+from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES, SOCKET_NAME, socket_path
+from raftstorm.harness.live.idle_timeout import wait_until_idle
 from raftstorm.harness.live.screen.connection import Connection
 
 
@@ -30,8 +30,8 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def server(folder: Path) -> Iterator[Door]:
-    with Door(folder) as open_door:
+def server(folder: Path) -> Iterator[ControlServer]:
+    with ControlServer(folder) as open_door:
         yield open_door
 
 
@@ -39,7 +39,7 @@ def exchange(folder: Path, *lines: bytes) -> list[Any]:
     """Sends raw lines and returns the responses."""
     with socket.socket(socket.AF_UNIX) as client:
         client.settimeout(10)
-        with reachable(folder) as path:
+        with socket_path(folder) as path:
             client.connect(path)
         client.sendall(b"".join(line + b"\n" for line in lines))
         client.shutdown(socket.SHUT_WR)
@@ -48,37 +48,37 @@ def exchange(folder: Path, *lines: bytes) -> list[Any]:
 
 
 def test_the_socket_is_private_and_removed(folder: Path) -> None:
-    with Door(folder):
-        assert stat.S_IMODE((folder / NAME).stat().st_mode) == 0o600
-        assert going_on(folder.parent) == [folder]
-    assert not (folder / NAME).exists()
+    with ControlServer(folder):
+        assert stat.S_IMODE((folder / SOCKET_NAME).stat().st_mode) == 0o600
+        assert active_runs(folder.parent) == [folder]
+    assert not (folder / SOCKET_NAME).exists()
     with pytest.raises(CannotRun, match="The run one is not running"):
-        Visitor(folder)
+        ControlClient(folder)
 
 
-def test_malformed_requests_get_errors(server: Door, folder: Path) -> None:
+def test_malformed_requests_get_errors(server: ControlServer, folder: Path) -> None:
     bad = [b"", b"kill leader", b"[]", b'{"id": 1}', b'{"do": "kill"}', b'{"do": [1]}', b"\xff\xfe", b'{"do": []} x']
     responses = exchange(folder, *bad, b'{"id": "last", "do": ["status"]}')
     assert all("Invalid request" in response["error"] for response in responses[:-1])
     assert responses[-1] == {"id": "last", "text": "starting", "status": None}
 
 
-def test_an_oversized_request_is_refused(server: Door, folder: Path) -> None:
-    assert "exceeds 64 KiB" in exchange(folder, b"x" * (MOST_BYTES + 10))[0]["error"]
+def test_an_oversized_request_is_refused(server: ControlServer, folder: Path) -> None:
+    assert "exceeds 64 KiB" in exchange(folder, b"x" * (MAX_REQUEST_BYTES + 10))[0]["error"]
     assert exchange(folder, b'{"id": 1, "do": ["status"]}')[0]["id"] == 1
 
 
-def test_refusals_name_the_phase(server: Door, folder: Path) -> None:
-    server.enter("judging")
-    with Visitor(folder) as client:
+def test_refusals_name_the_phase(server: ControlServer, folder: Path) -> None:
+    server.enter_phase("judging")
+    with ControlClient(folder) as client:
         with pytest.raises(BadInput, match="does not accept commands during the phase 'judging'"):
-            client.ask(["kill", "leader"])
-        assert client.ask(["watch"])["phase"] == "judging"
-        server.tell({"event": "end", "text": "valid"})
+            client.request(["kill", "leader"])
+        assert client.request(["watch"])["phase"] == "judging"
+        server.publish({"event": "end", "text": "valid"})
         assert next(client.events()) == {"event": "end", "text": "valid"}
 
 
-def test_commands_run_concurrently(server: Door, folder: Path) -> None:
+def test_commands_run_concurrently(server: ControlServer, folder: Path) -> None:
     async def handle(words: Sequence[str]) -> dict[str, Any]:
         if words[0] == "heal":
             await asyncio.sleep(0.2)
@@ -87,10 +87,10 @@ def test_commands_run_concurrently(server: Door, folder: Path) -> None:
         return {"text": " ".join(words)}
 
     async def steer() -> list[Any]:
-        server.steered_by(handle)
+        server.set_handler(handle)
         requests = [b'{"id": 1, "do": ["heal"]}', b'{"id": 2, "do": ["note", "a"]}', b'{"id": 3, "do": ["break"]}']
         responses = await asyncio.to_thread(exchange, folder, *requests)
-        server.steered_by(None)
+        server.set_handler(None)
         return responses
 
     responses = asyncio.run(steer())
@@ -102,71 +102,74 @@ def test_commands_run_concurrently(server: Door, folder: Path) -> None:
 def test_long_paths(tmp_path: Path) -> None:
     folder = tmp_path / ("a" * 100) / ("b" * 100)
     folder.mkdir(parents=True)
-    with Door(folder), Visitor(folder) as client:
-        assert client.ask(["status"])["text"] == "starting"
-    assert not (folder / NAME).exists()
+    with ControlServer(folder), ControlClient(folder) as client:
+        assert client.request(["status"])["text"] == "starting"
+    assert not (folder / SOCKET_NAME).exists()
 
 
-def test_a_slow_subscriber_does_not_block(server: Door, folder: Path) -> None:
-    with Visitor(folder) as lazy, Visitor(folder) as other:
-        lazy.ask(["watch"])
+def test_a_slow_subscriber_does_not_block(server: ControlServer, folder: Path) -> None:
+    with ControlClient(folder) as lazy, ControlClient(folder) as other:
+        lazy.request(["watch"])
         for _ in range(200):
-            server.tell({"event": "note", "text": "x" * 60_000})
-        assert other.ask(["status"])["text"] == "starting"
+            server.publish({"event": "note", "text": "x" * 60_000})
+        assert other.request(["status"])["text"] == "starting"
 
 
 def test_run_selection(folder: Path) -> None:
     results = folder.parent
     with pytest.raises(BadInput, match=r"No run in .* is running: start one"):
-        the_one(results, None)
+        select_run(results, None)
     other = results / "two"
     other.mkdir()
     (other / "run.json").write_text("{}")
-    with Door(folder):
-        assert the_one(results, None) == folder
-        with Door(other), pytest.raises(BadInput, match=r"2 runs are in progress. Choose one with --run: one, two\."):
-            the_one(results, None)
-        assert the_one(results, "two") == other
+    with ControlServer(folder):
+        assert select_run(results, None) == folder
+        with (
+            ControlServer(other),
+            pytest.raises(BadInput, match=r"2 runs are in progress. Choose one with --run: one, two\."),
+        ):
+            select_run(results, None)
+        assert select_run(results, "two") == other
     with pytest.raises(BadInput, match="There is no run 'three'"):
-        the_one(results, "three")
+        select_run(results, "three")
 
 
 def test_stale_sockets_are_removed(folder: Path) -> None:
     with socket.socket(socket.AF_UNIX) as dead:
-        dead.bind(str(folder / NAME))
-    assert os.path.lexists(folder / NAME)
-    assert going_on(folder.parent) == []
-    assert not os.path.lexists(folder / NAME)
+        dead.bind(str(folder / SOCKET_NAME))
+    assert os.path.lexists(folder / SOCKET_NAME)
+    assert active_runs(folder.parent) == []
+    assert not os.path.lexists(folder / SOCKET_NAME)
 
 
-def test_the_client_validates_requests(server: Door, folder: Path) -> None:
-    with Visitor(folder) as client:
-        for text, message in (("x" * MOST_BYTES, "exceeds 64 KiB"), ("caf\udce9", "UTF-8")):
+def test_the_client_validates_requests(server: ControlServer, folder: Path) -> None:
+    with ControlClient(folder) as client:
+        for text, message in (("x" * MAX_REQUEST_BYTES, "exceeds 64 KiB"), ("caf\udce9", "UTF-8")):
             with pytest.raises(BadInput, match=message):
-                client.ask(["note", text])
-        assert client.ask(["status"])["text"] == "starting"
+                client.request(["note", text])
+        assert client.request(["status"])["text"] == "starting"
 
 
-def test_events_that_come_together_are_all_seen_at_once(server: Door, folder: Path) -> None:
-    with Visitor(folder) as client:
-        client.ask(["watch"])
-        assert not client.is_ahead
+def test_events_that_come_together_are_all_seen_at_once(server: ControlServer, folder: Path) -> None:
+    with ControlClient(folder) as client:
+        client.request(["watch"])
+        assert not client.has_buffered_input
         for text in ("first", "second"):
-            server.tell({"event": "note", "text": text})
-        client.ask(["status"])
+            server.publish({"event": "note", "text": text})
+        client.request(["status"])
         events = client.events()
         assert next(events)["text"] == "first"
-        assert client.is_ahead
+        assert client.has_buffered_input
         assert next(events)["text"] == "second"
-        assert not client.is_ahead
+        assert not client.has_buffered_input
 
 
-def test_brief_connections_reset_the_idle_timeout(server: Door, folder: Path) -> None:
+def test_brief_connections_reset_the_idle_timeout(server: ControlServer, folder: Path) -> None:
     async def visited() -> None:
-        waiting = asyncio.ensure_future(until_deserted(server, timeout_s=1.0))
+        waiting = asyncio.ensure_future(wait_until_idle(server, timeout_s=1.0))
         for _ in range(6):
             await asyncio.sleep(0.27)
-            await asyncio.to_thread(lambda: Visitor(folder).close())
+            await asyncio.to_thread(lambda: ControlClient(folder).close())
         assert not waiting.done()
         await asyncio.wait_for(waiting, timeout=10)
 
@@ -175,17 +178,17 @@ def test_brief_connections_reset_the_idle_timeout(server: Door, folder: Path) ->
 
 def test_the_async_client(folder: Path) -> None:
     async def speak() -> None:
-        with Door(folder):
-            connection = await Connection.to(folder)
+        with ControlServer(folder):
+            connection = await Connection.open(folder)
             reader = asyncio.create_task(_all(connection))
-            assert (await connection.ask(["status"]))["text"] == "starting"
-            for text, why in (("x" * MOST_BYTES, "exceeds 64 KiB"), ("\udcff", "valid UTF-8")):
+            assert (await connection.request(["status"]))["text"] == "starting"
+            for text, why in (("x" * MAX_REQUEST_BYTES, "exceeds 64 KiB"), ("\udcff", "valid UTF-8")):
                 with pytest.raises(BadInput, match=why):
-                    await connection.ask(["note", text])
-            assert (await connection.ask(["status"]))["text"] == "starting"
+                    await connection.request(["note", text])
+            assert (await connection.request(["status"]))["text"] == "starting"
         await reader
         with pytest.raises(BadInput, match="The run one has ended"):
-            await asyncio.wait_for(connection.ask(["status"]), 5)
+            await asyncio.wait_for(connection.request(["status"]), 5)
 
     asyncio.run(speak())
 

@@ -12,8 +12,8 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.live import online_checker
-from raftstorm.harness.live.online_checker import Growing, contradiction
-from raftstorm.harness.live.online_checker_process import watch
+from raftstorm.harness.live.online_checker import HistoryTail, find_anomaly
+from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.store import RunFolder
 from tests.end_to_end.cleanup.machine import processes_of
@@ -33,10 +33,10 @@ def experiment(workload: str) -> Experiment:
     return Experiment(workload=(workload,), **keys, call_timeout=1.0, drift=50.0)
 
 
-def check_prefixes(history: bytes, workload: str, rounds: int) -> tuple[list[dict[str, Any]], Growing]:
+def check_prefixes(history: bytes, workload: str, rounds: int) -> tuple[list[dict[str, Any]], HistoryTail]:
     """Checks random prefixes of a history, including ones that end within a line."""
     file = io.BytesIO()
-    tail = Growing(file)
+    tail = HistoryTail(file)
     ends = sorted(random.Random(rounds).sample(range(len(history)), rounds - 1))
     found = []
     for begin, end in zip([0, *ends], [*ends, len(history)], strict=True):
@@ -44,20 +44,20 @@ def check_prefixes(history: bytes, workload: str, rounds: int) -> tuple[list[dic
         file.seek(begin)
         tail.read()
         if tail.events:
-            found += [contradiction(experiment(workload), tail.events)]
+            found += [find_anomaly(experiment(workload), tail.events)]
         tail.forget()
     return [each for each in found if each is not None], tail
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, workload):
-    monkeypatch.setattr(online_checker, "LEFT", 100)
+    monkeypatch.setattr(online_checker, "IDLE_EVENTS", 100)
     found, _ = check_prefixes(recorded(tmp_path, workload, crashes=True, seconds=3.0), workload, 25)
     assert found == []
 
 
 def test_keys_that_clients_have_left_are_forgotten(tmp_path, monkeypatch):
-    monkeypatch.setattr(online_checker, "LEFT", 200)
+    monkeypatch.setattr(online_checker, "IDLE_EVENTS", 200)
     history = recorded(tmp_path, "register", seconds=8.0)
     found, tail = check_prefixes(history, "register", 20)
     assert found == []
@@ -86,7 +86,7 @@ def test_the_subprocess_publishes_anomalies(tmp_path):
 
     async def run() -> None:
         with folder.history_path.open("wb", buffering=0) as file:
-            watching = asyncio.ensure_future(watch(folder, events.append))
+            watching = asyncio.ensure_future(run_online_checker(folder, events.append))
             await begun(str(tmp_path))
             file.write(history)
             async with asyncio.timeout(30):
@@ -104,7 +104,7 @@ def test_cancelling_ends_the_subprocess(tmp_path):
     folder.history_path.touch()
 
     async def run() -> None:
-        watching = asyncio.ensure_future(watch(folder, print))
+        watching = asyncio.ensure_future(run_online_checker(folder, print))
         await begun(str(tmp_path))
         watching.cancel()
         await asyncio.gather(watching, return_exceptions=True)

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.live.screen.app import LiveScreen
 
 CHARACTER = 12.2
@@ -53,12 +53,12 @@ def status(**more: Any) -> dict[str, Any]:
 class ScreenDriver:
     """Publishes events to a screen, reads its text and records the commands that it sends."""
 
-    def __init__(self, door: Door, app: LiveScreen, pilot: Any) -> None:
+    def __init__(self, door: ControlServer, app: LiveScreen, pilot: Any) -> None:
         self.door, self.app, self.pilot = door, app, pilot
         self.commands: list[str] = []
 
     def emit(self, event: str, text: str = "", **more: Any) -> None:
-        self.door.tell({"event": event, "text": text, **more})
+        self.door.publish({"event": event, "text": text, **more})
 
     def text(self) -> str:
         lines: dict[int, str] = {}
@@ -95,7 +95,7 @@ def run_screen(
     folder.mkdir()
 
     async def run() -> LiveScreen:
-        with Door(folder) as door:
+        with ControlServer(folder) as door:
             app = LiveScreen(folder)
             async with app.run_test(size=size) as pilot:
                 screen = ScreenDriver(door, app, pilot)
@@ -110,8 +110,8 @@ def run_screen(
                         raise BadInput("Unknown command 'kil': did you mean 'kill'?")
                     return {"text": f"done: {' '.join(words)}"}
 
-                door.enter("main")
-                door.steered_by(handle)
+                door.enter_phase("main")
+                door.set_handler(handle)
                 await screen.until("main, ")  # status events are lost until the screen subscribes
                 await body(screen)
                 return app
@@ -184,7 +184,7 @@ def test_a_slow_fault_shows_progress(tmp_path):
             await applied.wait()
             return {"text": "n2 killed", "status": None}
 
-        screen.door.steered_by(slow)
+        screen.door.set_handler(slow)
         await screen.pilot.press("f2")
         await screen.until("in progress: kill leader (")
         applied.set()
@@ -249,9 +249,9 @@ def test_joining_shows_past_events(tmp_path):
         await screen.until("before anybody came")
 
     async def run() -> None:
-        with Door(tmp_path) as door:
-            door.enter("main")
-            door.tell({"event": "note", "text": "note: before anybody came", "at_s": 3.0})
+        with ControlServer(tmp_path) as door:
+            door.enter_phase("main")
+            door.publish({"event": "note", "text": "note: before anybody came", "at_s": 3.0})
             app = LiveScreen(tmp_path)
             async with app.run_test(size=(80, 24)) as pilot:
                 await body(ScreenDriver(door, app, pilot))

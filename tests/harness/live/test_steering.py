@@ -11,7 +11,7 @@ from raftstorm.checkers.events import Event
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
 from raftstorm.harness.run.driver.monitor import Monitor
-from raftstorm.harness.run.steering.controller import Steering
+from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.command import command
@@ -47,14 +47,16 @@ class Recorder(FakeRecorder):
         return event
 
 
-def run_controller(body: Callable[[Steering, FakeCluster], Coroutine[Any, Any, Any]], **scripts: list[str]) -> Recorder:
+def run_controller(
+    body: Callable[[Controller, FakeCluster], Coroutine[Any, Any, Any]], **scripts: list[str]
+) -> Recorder:
     """Runs the body concurrently with a nemesis and returns the recorder."""
     world = VirtualWorld(0)
     cluster = FakeCluster(world, scripts=scripts)
     recorder = Recorder(world)
     queue: Queue[Any] = Queue(world)
     nemesis = Nemesis(world, KINDS, cluster.capabilities, recorder, cluster.statuses)
-    steering = Steering(
+    steering = Controller(
         world,
         KINDS,
         cluster.nodes,
@@ -78,8 +80,8 @@ def run_controller(body: Callable[[Steering, FakeCluster], Coroutine[Any, Any, A
 
 
 def test_a_fault_is_answered_with_its_evidence_and_ends_by_itself() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
-        response = await steering.obey(["kill", "leader", "--for", "5s"])
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        response = await steering.execute(["kill", "leader", "--for", "5s"])
         assert (response["fault"], response["targets"], response["evidence"]) == ("h1", ["n1"], {"did": "kill"})
         assert response["text"] == "n1 killed (h1, for 5 s)"
         await cluster.world.sleep(4.9)
@@ -91,12 +93,12 @@ def test_a_fault_is_answered_with_its_evidence_and_ends_by_itself() -> None:
 
 
 def test_a_fault_without_a_target_is_not_postponed() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
-        await steering.obey(["kill", "n1", "--for", "2s"])
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        await steering.execute(["kill", "n1", "--for", "2s"])
         with pytest.raises(BadInput, match="kill has no target: n1 is held by another fault"):
-            await steering.obey(["kill", "n1"])
+            await steering.execute(["kill", "n1"])
         with pytest.raises(BadInput, match="nobody is known to lead"):
-            await steering.obey(["pause", "leader"])
+            await steering.execute(["pause", "leader"])
         await cluster.world.sleep(10)
         assert cluster.whole
 
@@ -105,18 +107,18 @@ def test_a_fault_without_a_target_is_not_postponed() -> None:
 
 
 def test_an_ineffective_fault_is_refused() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match="kill n2 had no effect: n3: no kill"):
-            await steering.obey(["kill", "n2"])
+            await steering.execute(["kill", "n2"])
         await cluster.world.sleep(5)
 
     assert run_controller(body, kill=["weak", "fine"]).lines == ["h1 begin fail no-effect"]
 
 
 def test_a_partly_applied_fault_is_lifted() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match="had no effect"):
-            await steering.obey(["cut", "n1", "n2"])
+            await steering.execute(["cut", "n1", "n2"])
         await cluster.world.sleep(5)
 
     lines = run_controller(body, cut=["weak"], heal=["weak"] * 8 + ["fine"]).lines
@@ -124,57 +126,57 @@ def test_a_partly_applied_fault_is_lifted() -> None:
 
 
 def test_undo_takes_the_last_one_or_the_one_that_is_named() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         for words in ("kill n1", "clock n4 -30s", "cut n2 n3"):
-            await steering.obey(words.split())
-        assert (await steering.obey(["undo"]))["fault"] == "h3"
-        assert (await steering.obey(["undo", "1"]))["fault"] == "h1"
+            await steering.execute(words.split())
+        assert (await steering.execute(["undo"]))["fault"] == "h3"
+        assert (await steering.execute(["undo", "1"]))["fault"] == "h1"
         with pytest.raises(BadInput, match="active faults: h2"):
-            await steering.obey(["undo", "h1"])
-        assert (await steering.obey(["undo"]))["fault"] == "h2"
+            await steering.execute(["undo", "h1"])
+        assert (await steering.execute(["undo"]))["fault"] == "h2"
         with pytest.raises(BadInput, match="No fault is active"):
-            await steering.obey(["undo"])
+            await steering.execute(["undo"])
         assert cluster.whole
 
     run_controller(body)
 
 
 def test_heal_also_disables_random_faults() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         for words in ("kill n1 --hold", "partition n2 / n3"):
-            await steering.obey(words.split())
+            await steering.execute(words.split())
         assert steering.drawn
-        await steering.obey(["heal"])
+        await steering.execute(["heal"])
         assert cluster.whole
         assert not steering.drawn
-        await steering.obey(["drawn", "on"])
+        await steering.execute(["drawn", "on"])
         assert steering.drawn
-        assert (await steering.obey(["again", "--for", "1s"]))["text"].endswith("(h3, for 1 s)")
+        assert (await steering.execute(["again", "--for", "1s"]))["text"].endswith("(h3, for 1 s)")
 
     run_controller(body)
 
 
 def test_healing_keeps_no_command_waiting() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
-        await steering.obey(["kill", "n1"])
-        healing = cluster.world.spawn(steering.obey(["heal"]), name="heal")
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        await steering.execute(["kill", "n1"])
+        healing = cluster.world.spawn(steering.execute(["heal"]), name="heal")
         await cluster.world.sleep(0.001)
         began = cluster.world.now()
-        await steering.obey(["note", "while", "it", "heals"])
-        await steering.obey(["pause", "n2"])
+        await steering.execute(["note", "while", "it", "heals"])
+        await steering.execute(["pause", "n2"])
         assert cluster.world.now() - began < 50_000_000
         assert not healing.done()
-        await steering.obey(["undo", "2"])
+        await steering.execute(["undo", "2"])
         await healing
 
     run_controller(body, restart=["weak", "weak", "fine"])
 
 
 def test_a_fault_whose_node_is_lost_counts_as_in_force() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match=r"could not be verified: .* \(h1, for 30 s\)"):
-            await steering.obey(["kill", "n1"])
-        await steering.obey(["undo"])
+            await steering.execute(["kill", "n1"])
+        await steering.execute(["undo"])
 
     assert run_controller(body, kill=["lost", "fine"]).lines == ["h1 begin info control", "h1 end ok"]
 
@@ -197,16 +199,16 @@ def test_a_fault_whose_node_is_lost_counts_as_in_force() -> None:
     ],
 )
 def test_invalid_commands(words: str, message: str) -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match=message):
-            await steering.obey(words.split())
+            await steering.execute(words.split())
 
     assert run_controller(body).events == []
 
 
 def test_pending_commands_fail_when_the_main_phase_ends() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
-        request = cluster.world.spawn(steering.obey(["kill", "n1"]), name="asked")
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        request = cluster.world.spawn(steering.execute(["kill", "n1"]), name="asked")
         await cluster.world.sleep(0.001)
         steering.over()
         with pytest.raises(BadInput, match="the main phase has ended"):
@@ -217,23 +219,23 @@ def test_pending_commands_fail_when_the_main_phase_ends() -> None:
 
 @pytest.mark.parametrize("words", ["undo", "heal"])
 def test_a_failed_undo_can_be_retried(words: str) -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
-        await steering.obey(["kill", "n1"])
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        await steering.execute(["kill", "n1"])
         with pytest.raises(BadInput, match="still active"):
-            await steering.obey(["undo"])
-        await steering.obey([words])
+            await steering.execute(["undo"])
+        await steering.execute([words])
         assert cluster.whole
 
     assert run_controller(body, restart=["weak"] * 8 + ["fine"]).lines[-1] == "h1 end ok"
 
 
 def test_an_election_is_timed_from_the_fault_that_hit_the_leader() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         events: list[dict[str, Any]] = []
         steering.observe_leader("n1", 1)
         steering.listen(events.append)
         for line in ("kill n1", "undo", "pause n3"):
-            await steering.obey(line.split())
+            await steering.execute(line.split())
             await cluster.world.sleep(0.1)
         steering.observe_leader("n2", 2)
         assert events[-1]["text"] == f"n2 leads term 2, {cluster.world.now() / 1e6:.0f} ms after the kill"
@@ -242,9 +244,9 @@ def test_an_election_is_timed_from_the_fault_that_hit_the_leader() -> None:
 
 
 def test_help_lists_commands_kinds_and_variants(capsys: pytest.CaptureFixture[str]) -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         for line, expected in {"?": "isolate leader", "help faults": "kill, pause", "help kill": "majority"}.items():
-            assert expected in (await steering.obey(line.split()))["text"]
+            assert expected in (await steering.execute(line.split()))["text"]
 
     run_controller(body)
     assert command("do", "help", "--results", "no-such-directory") == 0
@@ -252,9 +254,9 @@ def test_help_lists_commands_kinds_and_variants(capsys: pytest.CaptureFixture[st
 
 
 def test_nothing_is_done_after_the_main_phase() -> None:
-    async def body(steering: Steering, cluster: FakeCluster) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
         steering.over()
         with pytest.raises(BadInput, match="the main phase has ended"):
-            await steering.obey(["kill", "n1"])
+            await steering.execute(["kill", "n1"])
 
     assert run_controller(body).events == []

@@ -9,13 +9,13 @@ import pytest
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Begin, check_command, load_kinds
-from raftstorm.harness.run.steering.parser import Asked, duration, fault
+from raftstorm.harness.run.steering.parser import FaultRequest, duration, fault
 
 KINDS = load_kinds(plugins.names("fault"))
 NODES = ("n1", "n2", "n3", "n4", "n5")
 
 
-def parse(text: str) -> Asked:
+def parse(text: str) -> FaultRequest:
     return fault(text.split(), KINDS, NODES)
 
 
@@ -43,14 +43,14 @@ def parse(text: str) -> Asked:
 )
 def test_valid_commands(text: str, kind: str, variant: str | None, exact: dict[str, Any] | None) -> None:
     request = parse(text)
-    assert request == Asked(kind, variant, exact, 30.0)
+    assert request == FaultRequest(kind, variant, exact, 30.0)
     check_command(Begin("h1", request.kind, request.variant, exact=request.exact), KINDS, NODES)
 
 
 def test_every_variant_parses() -> None:
     for name, kind in KINDS.items():
         for variant in kind.variants:
-            assert parse(f"{name} {variant}") == Asked(name, variant, None, 30.0)
+            assert parse(f"{name} {variant}") == FaultRequest(name, variant, None, 30.0)
 
 
 @pytest.mark.parametrize(

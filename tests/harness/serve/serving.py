@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 import uvicorn
 
 from raftstorm.harness.serve.app import application
-from raftstorm.harness.serve.run_store import Shelf
+from raftstorm.harness.serve.run_store import RunStore
 
 
 class Response(NamedTuple):
@@ -52,7 +52,7 @@ class Served(NamedTuple):
 
 @contextmanager
 def served(runs: Path, **options: Any) -> Iterator[Served]:
-    app = application(Shelf(runs, runs.parent / "nights"), **options)
+    app = application(RunStore(runs, runs.parent / "nights"), **options)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         config = uvicorn.Config(app, lifespan="off", ws="none", log_config=None, timeout_graceful_shutdown=1)
         server = uvicorn.Server(config)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from playwright.sync_api import Browser, Page, Route, expect
 
-from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.results.comments import read_comments
 from tests.browser import opened, steady
 from tests.harness.serve.serving import Served, served
@@ -55,7 +55,7 @@ def test_reconnecting_does_not_duplicate_events(page: Page, tmp_path: Path) -> N
     (tmp_path / "now" / "run.json").write_text("{}")
     (tmp_path / "now" / "history.jsonl").write_text("")
     page.route("**/events", send_events)
-    with served(tmp_path) as server, Door(tmp_path / "now"):
+    with served(tmp_path) as server, ControlServer(tmp_path / "now"):
         page.goto(f"{server.url}runs/now/")
         while len(connected) < 3:
             page.wait_for_timeout(20)

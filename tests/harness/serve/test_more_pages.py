@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.live.control_server import Door
+from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.results.comments import read_comments
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.serve.serving import Served, served
@@ -95,18 +95,18 @@ def test_a_running_run_streams_events(tmp_path: Path) -> None:
     run.mkdir()
     (run / "run.json").write_text("{}")
     (run / "history.jsonl").write_text("")
-    with served(tmp_path) as server, Door(run) as control:
+    with served(tmp_path) as server, ControlServer(run) as control:
         assert ">running<" in server.get("/").text
         assert 'id="events"' in server.get("/runs/now/").text
-        control.enter("main")
-        control.tell({"event": "leader", "text": "n1 leads <b>term 1</b>"})
+        control.enter_phase("main")
+        control.publish({"event": "leader", "text": "n1 leads <b>term 1</b>"})
         connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)
         connection.request("GET", "/runs/now/events")
         response = connection.getresponse()
         assert response.headers["content-type"].startswith("text/event-stream")
         events = [json.loads(line[6:]) for _ in range(6) if (line := response.readline()).startswith(b"data: ")]
         assert [event["text"] for event in events] == ["main", "main", "n1 leads <b>term 1</b>"]
-        control.tell({"event": "note", "text": "later"})
+        control.publish({"event": "note", "text": "later"})
         assert b"later" in response.readline()
         connection.close()
 

@@ -14,7 +14,7 @@ import pytest
 import uvicorn
 
 from raftstorm.harness.serve import server
-from raftstorm.harness.serve.run_store import Shelf
+from raftstorm.harness.serve.run_store import RunStore
 from tests.command import command
 
 PROGRAM = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "serve", "--port", "0"]
@@ -48,7 +48,7 @@ def test_a_token_is_generated_for_remote_access(
     monkeypatch.setattr(server, "is_loopback", lambda listening: loopback)
     monkeypatch.setattr(uvicorn.Server, "run", lambda server, sockets: None)
     with server.listen("127.0.0.1", 0) as listening:
-        server.serve(listening, Shelf(runs, runs), host="127.0.0.1", names=(), token=token, echo=output.append)
+        server.serve(listening, RunStore(runs, runs), host="127.0.0.1", names=(), token=token, echo=output.append)
     assert re.fullmatch(link, output[0].split()[0])
 
 

@@ -12,7 +12,7 @@ from typing import Any, BinaryIO
 
 import msgspec
 
-from raftstorm.harness.live.time_travel.simulator_connection import Wanted
+from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.results.store import RunFolder
 
@@ -59,7 +59,7 @@ def player(folder: Path, **options: Any) -> Iterator[Player]:
     try:
         with ours, ours.makefile("rb") as lines:
             started = Player(ours, lines, process.pid)
-            started.send(Wanted(experiment, str(folder), "raftstorm live"))
+            started.send(StartRequest(experiment, str(folder), "raftstorm live"))
             yield started
     finally:
         process.wait(60)

@@ -16,7 +16,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.cli.live import _live
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
-from raftstorm.harness.live.background_run import Session
+from raftstorm.harness.live.background_run import BackgroundRun
 from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.results.store import RunFolder
 from raftstorm.testing import Cluster
@@ -172,13 +172,13 @@ def test_somebody_may_end_it_from_another_terminal(tmp_path: Path, capsys: pytes
 
 def test_nothing_is_left_of_a_session_that_is_killed_and_it_opens_again(tmp_path: Path) -> None:
     options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}
-    session = Session(dispatch.with_seed_and_name(build_experiment(options)))
-    with session.visitor() as visitor:
-        visitor.ask(["watch"])
-        next(event for event in visitor.events() if event["event"] == "still")
-        visitor.ask(["kill", "leader", "--hold"])
-        visitor.ask(["run", "8s"])
-        seen = visitor.ask(["look"])
+    session = BackgroundRun(dispatch.with_seed_and_name(build_experiment(options)))
+    with session.connect() as connect:
+        connect.request(["watch"])
+        next(event for event in connect.events() if event["event"] == "still")
+        connect.request(["kill", "leader", "--hold"])
+        connect.request(["run", "8s"])
+        seen = connect.request(["look"])
         pid = session._process.pid
         below = descendants(pid)
         assert len(below) > 2
@@ -195,19 +195,19 @@ def test_nothing_is_left_of_a_session_that_is_killed_and_it_opens_again(tmp_path
 def test_a_run_is_stopped_if_connecting_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: type[BaseException]
 ) -> None:
-    interrupted: list[Session] = []
+    interrupted: list[BackgroundRun] = []
 
-    def visitor(session: Session) -> None:
+    def connect(session: BackgroundRun) -> None:
         raise error
 
-    def interrupt(session: Session) -> None:
+    def interrupt(session: BackgroundRun) -> None:
         session._process.kill()
         session.wait()
         session._output.close()
         interrupted.append(session)
 
-    monkeypatch.setattr(Session, "visitor", visitor)
-    monkeypatch.setattr(Session, "interrupt", interrupt)
+    monkeypatch.setattr(BackgroundRun, "connect", connect)
+    monkeypatch.setattr(BackgroundRun, "interrupt", interrupt)
     with pytest.raises(error):
         _live(experiment=None, join=None, debug=False, cluster="sim", results=str(tmp_path))
     assert len(interrupted) == 1

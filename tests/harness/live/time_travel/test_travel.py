@@ -130,13 +130,13 @@ def test_there_are_never_more_copies_than_stated(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(checkpoints, "fork", lambda: 0)  # so that each is the child, which goes on
     monkeypatch.setattr(checkpoints.gc, "collect", lambda: None)
     monkeypatch.setattr(checkpoints.gc, "freeze", lambda: None)
-    remembered, made = checkpoints.Past(), []
+    remembered, made = checkpoints.Checkpoints(), []
     while remembered.due < checkpoints.NEVER:
         made.append(remembered.due)
         assert remembered.take((), remembered.due, 0) is None
     remembered._file.close()
-    assert len(made) == checkpoints.MOST_COPIES
-    assert made[1] == checkpoints.EVENTS
+    assert len(made) == checkpoints.MAX_CHECKPOINTS
+    assert made[1] == checkpoints.INITIAL_INTERVAL
     assert made[-1] > 500_000  # ten minutes and more
 
 
