@@ -55,7 +55,7 @@ def inspect_node(cluster: SimulatedCluster, in_flight: InFlightMessages, name: s
         "voters": sorted(raft.configuration.voters),
         "learners": sorted(raft.configuration.learners),
         "outgoing": sorted(raft.configuration.outgoing),
-        "reads": {**raft.reads, **machine.node.replica.unasked},
+        "reads": {**raft.reads, **machine.node.replica.local_reads},
         "log": [
             {"index": index, "term": term, "text": describe_entry(cluster, index, term)}
             for index in range(first, raft.last_index + 1)

@@ -179,7 +179,7 @@ class ReplicaState(Protocol):
     def applied_hash(self) -> str: ...
 
     @property
-    def unasked(self) -> Mapping[Any, int]:
+    def local_reads(self) -> Mapping[Any, int]:
         """The number of reads served without a read index, by read mode."""
 
     def snapshot_data(self) -> bytes: ...

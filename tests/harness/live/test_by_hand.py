@@ -106,7 +106,10 @@ def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
     ends_s = max(fault["until"] for fault in tomllib.loads(Path("story.toml").read_text())["fault"])
     simulated = ["--cluster", "sim", "--nodes", "3", "--rate", "20", "--time-limit", f"{ends_s + 1}", "--name", "again"]
     assert command("run", *simulated, "--schedule", "story.toml") in (0, 2)
-    assert timeline(session.folder, "again") == (faults, commands)
+    assert tomllib.loads(Path("story.toml").read_text())["fault"][0]["nodes"] == ["leader"]
+    replayed, replayed_commands = timeline(session.folder, "again")
+    assert replayed[0][0] == "kill"  # the simulated leader may be another node
+    assert (replayed[1:], replayed_commands) == (faults[1:], commands)
 
 
 @pytest.fixture

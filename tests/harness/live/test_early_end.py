@@ -1,6 +1,8 @@
-"""A steered run that somebody ends before its main phase has begun."""
+"""A live run that is stopped before its main phase starts."""
 
 from __future__ import annotations
+
+from typing import Any
 
 import pytest
 
@@ -10,11 +12,11 @@ from raftstorm.harness.simulation.simulate import Simulation
 
 
 def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
-    conduct = Coordinator.run
+    run = Coordinator.run
 
-    async def stopped(conductor: Coordinator) -> None:
-        conductor.stop()
-        await conduct(conductor)
+    async def stopped(coordinator: Coordinator, *arguments: Any) -> None:
+        coordinator.stop()
+        await run(coordinator, *arguments)
 
     monkeypatch.setattr(Coordinator, "run", stopped)
     plan, _ = dispatch.prepare_plan({"cluster": "sim", "steered": True, "seed": 1, "nemesis": "none"})
