@@ -32,10 +32,10 @@ IO_BOUND: Final = (
     "tests/end_to_end/conformance/test_runs_on_local.py",
     "tests/harness/test_example_pysyncobj.py",
     "tests/end_to_end/cleanup/test_broken.py",
-    "tests/harness/test_own_server.py",
+    "tests/harness/run/config/test_server_binary.py",
     "tests/harness/cluster/test_docker.py",
     "tests/harness/cluster/test_podman.py",
-    "tests/harness/live/test_by_hand.py",
+    "tests/harness/live/test_do_command.py",
     "tests/harness/serve/test_in_browser.py",
     "tests/harness/control/test_ssh.py",
     "tests/harness/systems/nats/test_system.py",
@@ -53,10 +53,10 @@ CPU_BOUND: Final = (
     "tests/harness/nightly/test_nightly_command.py",
     "tests/node_image/raft/test_safety.py",
     "tests/harness/nightly/test_paired_runs.py",
-    "tests/harness/live/time_travel/test_travel.py",
+    "tests/harness/live/time_travel/test_rewind.py",
     "tests/test_wheel.py",
     "tests/harness/simulation/test_changed_node.py",
-    "tests/harness/live/test_early_judge.py",
+    "tests/harness/live/test_online_checker.py",
 )
 """CPU-bound files, longest first."""
 

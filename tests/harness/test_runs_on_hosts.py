@@ -99,7 +99,7 @@ def test_traffic_is_the_servers_own(machines: Hosts, judged: Judged) -> None:
 
 @pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)")
 def test_a_server_of_ones_own(machines: Hosts, tmp_path: Path, name: str) -> None:
-    """tests/harness/test_own_server.py has them elsewhere."""
+    """tests/harness/run/config/test_server_binary.py has them elsewhere."""
     check(tmp_path, ["--cluster", "ssh", "--inventory", machines.inventory(), "--name", name])
 
 

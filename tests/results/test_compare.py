@@ -14,7 +14,7 @@ from raftstorm.results.compare.rows import Tone, metric_row
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.store import RunFolder
 from tests.command import command
-from tests.results.folders import make, write_hostile
+from tests.results.fake_runs import make, write_hostile
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.serve.serving import Served, served
-from tests.results.folders import make
+from tests.results.fake_runs import make
 from tests.results.test_index import STALE, TWICE, VOTE, write
 
 STALE_RUN = "stale"

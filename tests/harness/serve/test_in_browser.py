@@ -10,7 +10,7 @@ from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.results.comments import read_comments
 from tests.browser import opened, steady
 from tests.harness.serve.serving import Served, served
-from tests.results.folders import make
+from tests.results.fake_runs import make
 from tests.results.test_index import STALE, write
 
 REPORT = """<!doctype html><html><head><meta charset="utf-8">

@@ -21,7 +21,7 @@ from raftstorm.harness.run.config.loading import build_experiment
 from raftstorm.results.store import RunFolder
 from raftstorm.testing import Cluster
 from tests.command import command
-from tests.harness.live.time_travel.test_travel import descendants, wait_gone
+from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
 
 SMALL = ("--cluster", "sim", "--nodes", "3")
 SCRIPT = """

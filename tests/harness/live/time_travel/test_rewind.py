@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.live.time_travel import checkpoints
-from tests.harness.live.time_travel.simulation import player
+from tests.harness.live.time_travel.simulator_driver import player
 
 COMMANDS = (
     "run 1s",

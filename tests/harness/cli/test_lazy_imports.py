@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.test_check import EDN, KV, OURS
-from tests.harness.test_help import loaded_by
+from tests.harness.cli.test_check import EDN, KV, OURS
+from tests.harness.cli.test_help import loaded_by
 
 FOR_OTHER_WORK = (
     "asyncio",

@@ -13,7 +13,7 @@ import pytest
 from raftstorm.checkers.history import HistoryError, decode
 from raftstorm.results.report import render
 from raftstorm.results.summary import summary
-from tests.results.folders import NODES, make, write_hostile, write_json, write_lines
+from tests.results.fake_runs import NODES, make, write_hostile, write_json, write_lines
 
 SECTIONS = [
     "verdict",

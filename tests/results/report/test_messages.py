@@ -20,9 +20,9 @@ from raftstorm.results.report.messages import (
     read_messages,
 )
 from tests.paths import manual_page
-from tests.results.folders import make, write_lines
-from tests.results.messages import write_messages
-from tests.results.test_report import Page
+from tests.results.fake_runs import make, write_lines
+from tests.results.report.fake_messages import write_messages
+from tests.results.report.test_page import Page
 
 SECOND = 1_000_000_000
 THREE = ["n1", "n2", "n3"]

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.results.comments import read_comments
 from tests.harness.serve.serving import Served, served
-from tests.results.folders import HOSTILE, write_hostile
+from tests.results.fake_runs import HOSTILE, write_hostile
 from tests.results.test_index import write
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.results.folders import write_lines
+from tests.results.fake_runs import write_lines
 
 MILLISECOND = 1_000_000
 ROUND_NS = 50 * MILLISECOND

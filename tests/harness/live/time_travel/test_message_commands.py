@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.harness.live.time_travel.simulation import Player, player
+from tests.harness.live.time_travel.simulator_driver import Player, player
 
 
 def in_flight(simulation: Player, words: str) -> list[str]:

@@ -13,8 +13,8 @@ from playwright.sync_api import Browser, Page
 
 from raftstorm.results.report import render
 from tests.browser import opened
-from tests.results.folders import NODES, make, write_hostile
-from tests.results.messages import write_messages
+from tests.results.fake_runs import NODES, make, write_hostile
+from tests.results.report.fake_messages import write_messages
 
 
 def small(path: Path) -> Path:

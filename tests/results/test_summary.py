@@ -11,7 +11,7 @@ import pytest
 from raftstorm.results.junit import junit, write_junit
 from raftstorm.results.store import RunFolder
 from raftstorm.results.summary import summary
-from tests.results.folders import make, write_hostile
+from tests.results.fake_runs import make, write_hostile
 
 RESULT: dict[str, Any] = {"checker": "linearizable", "seconds": 0.5, "operations": 12_345}
 STALE = {"kind": "stale-read", "text": "process 7 read 41", "operations": [3, 9], "checker": "linearizable"}

@@ -11,7 +11,7 @@ from raftstorm.results.errors import StoreError
 from raftstorm.results.failure_curve import Curve, Point, Step, read_curve, render_curve, save_curve
 from raftstorm.results.report import render
 from raftstorm.results.report.failure_probability import probability_track
-from tests.results.folders import make
+from tests.results.fake_runs import make
 
 BEFORE, AFTER = Point(3.804, 14, 30), Point(3.81, 30, 30)
 CURVE = Curve(

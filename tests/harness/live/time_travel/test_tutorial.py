@@ -14,7 +14,7 @@ from textual.events import Key
 from raftstorm.harness.live.screen.app import LiveScreen
 from raftstorm.results.store import RunFolder
 from tests.harness.live.test_screen import ScreenDriver
-from tests.harness.live.time_travel.simulation import player
+from tests.harness.live.time_travel.simulator_driver import player
 from tests.harness.whole_runs import finish, start, wait
 from tests.paths import manual_page
 

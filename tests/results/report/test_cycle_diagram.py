@@ -14,7 +14,7 @@ from raftstorm.checkers.transactions import ListAppend
 from raftstorm.results.report import render
 from raftstorm.results.report.cycle_diagram import MAX_BOXES, Box, CycleDiagram, draw_cycle
 from tests.checkers.transactions.histories import Txn, history
-from tests.results.folders import HOSTILE, write_json
+from tests.results.fake_runs import HOSTILE, write_json
 
 
 def around(count: int) -> list[Txn]:

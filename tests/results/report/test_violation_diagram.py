@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.results.report.anomaly_diagram import Drawing, Scene
 from raftstorm.results.report.violation_diagram import MAX_WIDTH, draw_violation
-from tests.results.folders import write_lines
+from tests.results.fake_runs import write_lines
 
 NODES = ["n1", "n2", "n3"]
 SECOND = 1_000_000_000
