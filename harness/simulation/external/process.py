@@ -16,14 +16,13 @@ import signal
 import subprocess
 import time
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final, NoReturn
 
 import msgspec
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.external.protocol import VERSION, Hello, Response
-from raftstorm.harness.simulation.forking import allowed_cpus, die_with_parent, pin_to_cpus
+from raftstorm.harness.simulation.forking import allowed_cpus, pin_to_cpus
 
 MAX_LINE_BYTES: Final = 16 << 20
 TIMEOUT_VARIABLE: Final = "RAFTSTORM_ADAPTER_TIMEOUT"
@@ -33,6 +32,8 @@ EXCERPT_CHARACTERS: Final = 600
 _POLL_MS: Final = 100
 _NOT_CRASHES: Final = (0, -signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT, -signal.SIGHUP)
 """Exit statuses that point to the adapter or its environment rather than to the library."""
+_WATCHDOG: Final = ("/bin/sh", "-c", "read _; kill -KILL 0")
+"""Leads the adapter's process group, and kills it when stdin closes, however the simulator's process has ended."""
 _PANIC: Final = re.compile(r"^(?:panic: |fatal error: |Exception in thread |.*\bpanicked at\b)", re.MULTILINE)
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -112,16 +113,19 @@ class AdapterProcess:
             return
         if os.getpid() == self._owner:
             with suppress(ProcessLookupError):
-                os.killpg(child.pid, signal.SIGKILL)
-        child.wait()  # returns at once in a fork, whose child it is not
-        for pipe in filter(None, (child.stdin, child.stdout, child.stderr)):
-            pipe.close()
+                os.killpg(self._watchdog.pid, signal.SIGKILL)
+                child.kill()  # in case it has left the group
+        for process in (child, self._watchdog):
+            process.wait()  # returns at once in a fork, whose child it is not
+            for pipe in filter(None, (process.stdin, process.stdout, process.stderr)):
+                pipe.close()
         self._failure = self._failure or AdapterError(f"The adapter {self.command} has been closed.")
         pin_to_cpus(self._cpus)
 
     def _launch(self) -> Hello:
         self._owner = os.getpid()
-        self._child = child = _spawn(self.command)
+        self._watchdog, self._child = _spawn(self.command)
+        child = self._child
         try:
             self._stdin, self._stdout, self._errors = (
                 pipe.fileno() for pipe in filter(None, (child.stdin, child.stdout, child.stderr))
@@ -168,7 +172,10 @@ class AdapterProcess:
             self._poll.register(self._stdin, select.POLLOUT)
         waited_s, last = 0.0, time.monotonic()
         while waited_s < self._timeout_s:
-            for descriptor, _ in self._poll.poll(_POLL_MS):
+            events = self._poll.poll(_POLL_MS)
+            if not events and self._child.poll() is not None:  # its children may keep stdout open
+                self._handle_exit()
+            for descriptor, _ in events:
                 if descriptor == self._stdout:
                     if self._read_response():
                         return self._response
@@ -224,23 +231,28 @@ class AdapterProcess:
         raise self._failure
 
 
-def _spawn(command: str) -> subprocess.Popen[bytes]:
+def _spawn(command: str) -> tuple[subprocess.Popen[bytes], subprocess.Popen[bytes]]:
+    """Returns the watchdog and the adapter."""
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise AdapterError(f"Cannot start --node-command {command}: {error}.") from error
+    if not words:
+        raise AdapterError("Cannot start an empty --node-command.")
+    pipe, null = subprocess.PIPE, subprocess.DEVNULL
+    watchdog = subprocess.Popen(_WATCHDOG, stdin=pipe, stdout=null, stderr=null, process_group=0)
     cpus = allowed_cpus()
     # The two processes take turns, so sharing one CPU costs nothing and avoids a cross-CPU wake-up per exchange.
     pin_to_cpus()
     try:
-        return subprocess.Popen(
-            shlex.split(command) or [""],
-            bufsize=0,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            process_group=0,
-            preexec_fn=partial(die_with_parent, os.getpid()),
-        )
+        adapter = subprocess.Popen(words, bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe, process_group=watchdog.pid)
     except (OSError, ValueError) as error:
         pin_to_cpus(cpus)
-        raise AdapterError(f"Cannot start --node-command {command}: {getattr(error, 'strerror', error)}.") from error
+        watchdog.communicate()
+        hint = f"; did you mean ./{words[0]}?" if "/" not in words[0] and os.path.isfile(words[0]) else "."
+        problem = getattr(error, "strerror", error)
+        raise AdapterError(f"Cannot start --node-command {command}: {problem}{hint}") from error
+    return watchdog, adapter
 
 
 def _timeout_s() -> float:

@@ -39,7 +39,7 @@ class ReplicationChecker:
         elif ready.entries:
             known = self.leaders[raft.term]
             if known.leader == raft.id:
-                known.terms.last = node.log.last
+                known.terms.store(ready.entries)
 
     def on_follower_ready(
         self, node: NodeState, raft: RaftState, ready: Ready, message: MessageSummary, outgoing: Outgoing

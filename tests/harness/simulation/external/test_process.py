@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import select
 import shlex
+import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from raftstorm.harness.simulation.external.process import TIMEOUT_VARIABLE, AdapterCrashed, AdapterError, AdapterProcess
+from tests.paths import ROOT
 
 TICK = {"type": "tick", "node": 1}
 
@@ -24,7 +27,8 @@ def adapter(script: str, hello: str = '{"protocol":1,"name":"sh"}') -> str:
     [
         ("./missing", "Cannot start .* No such file"),
         ("'unclosed", "Cannot start .* No closing quotation"),
-        ("", "Cannot start"),
+        ("", "Cannot start an empty"),
+        ("README.md", r"did you mean \./README.md"),
         ("false", "exited before the handshake"),
         (adapter("", "starting"), "malformed handshake"),
         (adapter("", '{"protocol":2,"new":1}'), "does not speak version 1"),
@@ -32,7 +36,8 @@ def adapter(script: str, hello: str = '{"protocol":1,"name":"sh"}') -> str:
         (adapter("", '{"protocol":1,"name":"x","features":["learners"]}'), "learners without membership"),
     ],
 )
-def test_failed_handshake(command: str, message: str) -> None:
+def test_failed_handshake(command: str, message: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(ROOT)
     cpus = os.sched_getaffinity(0)
     with pytest.raises(AdapterError, match=message):
         AdapterProcess(command)
@@ -84,3 +89,24 @@ def test_close_kills_grandchildren(tmp_path: Path) -> None:
             assert reader.read(1) is None
         select.select([reader], [], [], 20)
         assert reader.read(1) == b""
+
+
+def test_grandchildren_die_with_a_killed_simulator(tmp_path: Path) -> None:
+    os.mkfifo(fifo := tmp_path / "held")
+    command = adapter(f"exec 3>{fifo}; sleep 600 & read line; echo {{}}; wait")
+    program = (
+        f"import os, {AdapterProcess.__module__} as module\n"
+        f"process = module.AdapterProcess({command!r}); process.request({TICK}); os.kill(os.getpid(), 9)"
+    )
+    with open(os.open(fifo, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as reader:
+        assert subprocess.run([sys.executable, "-c", program], check=False).returncode == -9
+        select.select([reader], [], [], 20)
+        assert reader.read(1) == b""
+
+
+def test_crash_is_detected_while_a_grandchild_keeps_stdout_open() -> None:
+    with (
+        closing(AdapterProcess(adapter("sleep 600 & read line; exit 7"))) as process,
+        pytest.raises(AdapterCrashed, match="exit code 7"),
+    ):
+        process.request(TICK)
