@@ -10,7 +10,6 @@ node. Most types are structural, so that the bundled node's own objects can be p
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from random import Random
 from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Protocol
@@ -32,8 +31,7 @@ MessageKind = Literal[
 ElectionTimeouts = Annotated[float, msgspec.Meta(ge=1, le=1000)]
 
 
-@dataclass(slots=True)
-class Clocks:
+class Clocks(msgspec.Struct, frozen=True, gc=False):
     """A machine's clock readings in seconds."""
 
     monotonic: float

@@ -29,19 +29,20 @@ class MessageLog:
     def __init__(self) -> None:
         self.now: Callable[[], int] = lambda: 0
         self._describe: Callable[[Any], str] = repr
-        self._lines: deque[dict[str, Any]] = deque(maxlen=MOST_LINES)
+        self._lines: deque[bytes] = deque(maxlen=MOST_LINES)
 
     def attach(self, cluster: SimulatedCluster) -> None:
         self.now = cluster.world.now
         self._describe = cluster.implementation.codec.describe
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
-        self._record(
-            "send", sender, peer=to, message=number, text=self._describe(message), term=getattr(message, "term", None)
-        )
+        line = {"time": self.now(), "event": "send", "node": sender, "peer": to, "message": number}
+        line["text"], line["term"] = self._describe(message), getattr(message, "term", None)
+        self._lines.append(_encode(line))
 
     def delivered(self, number: int, sender: str, to: str) -> None:
-        self._record("deliver", to, peer=sender, message=number)
+        line = {"time": self.now(), "event": "deliver", "node": to, "peer": sender, "message": number}
+        self._lines.append(_encode(line))
 
     def lost(self, number: int, sender: str, to: str) -> None:
         self._record("drop", to, peer=sender, message=number)
@@ -50,7 +51,7 @@ class MessageLog:
         self._record(event, node, **fields)
 
     def _record(self, event: str, node: str, **fields: Any) -> None:
-        self._lines.append({"time": self.now(), "event": event, "node": node, **fields})
+        self._lines.append(_encode({"time": self.now(), "event": event, "node": node, **fields}))
 
     def encoded(self) -> bytes:
-        return b"".join(_encode(line) + b"\n" for line in self._lines)
+        return b"\n".join([*self._lines, b""])

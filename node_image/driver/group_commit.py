@@ -28,9 +28,9 @@ class GroupCommit:
         self._storage = storage
         self._queue: deque[Ready | Snapshot] = deque()
         """A Snapshot in the queue is a durable local snapshot whose marker has yet to be written."""
-        self._written: deque[Ready] = deque()
+        self._written: list[Ready] = []
         """The Readys that the current or next sync makes durable."""
-        self._settled: deque[Ready] = deque()
+        self._settled: list[Ready] = []
         self._token = 0
         self._syncing: int | None = None
         self._replacing: tuple[int, Snapshot] | None = None
@@ -79,7 +79,7 @@ class GroupCommit:
             effects += self._sync_written(now)
         else:
             self._settle_written()
-        if not self._storage.unsynced and self._replacing is None and self._installs_next():
+        if self._installs_next() and not self._storage.unsynced and self._replacing is None:
             effects.append(self._replace(self._queue[0].snapshot))  # type: ignore[union-attr,arg-type]
         return effects
 
@@ -124,9 +124,8 @@ class GroupCommit:
 
     def take_durable(self) -> list[Ready]:
         """Returns the Readys that have become durable since the last call, in order."""
-        done = list(self._settled)
-        self._settled.clear()
-        return done
+        durable, self._settled = self._settled, []
+        return durable
 
     def _settle_written(self) -> None:
         self._settled += self._written

@@ -156,7 +156,8 @@ class Node:
             self._effects += self._log.flush(now)
             for ready in self._log.take_durable():
                 progress = True
-                self._effects += [Send(peer, message) for peer, message in ready.messages_after_sync]
+                for peer, message in ready.messages_after_sync:
+                    self._effects.append(Send(peer, message))
                 self.raft.persisted(ready.number)
         self._snapshot_when_due()
         self._effects += self._tracer.due(now)
@@ -173,7 +174,8 @@ class Node:
         if ready.changed:
             self._effects.append(self._tracer.record("role", now))
             self.replica.leadership_changed()
-        self._effects += [Send(peer, message) for peer, message in ready.messages]
+        for peer, message in ready.messages:
+            self._effects.append(Send(peer, message))
         self._apply(ready, now)
         self._log.submit(ready)
         return True

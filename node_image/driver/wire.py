@@ -8,7 +8,8 @@ AppendEntries is the hot path. Its entries are sent as (term, kind, data), since
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgpack
@@ -27,6 +28,8 @@ _NATURAL_LIMIT: Final = 1 << 63
 _KINDS: Final = tuple(EntryKind)
 _CONFIGURATION_KIND: Final = int(EntryKind.CONFIGURATION)
 _T = TypeVar("_T")
+_pack: Final = msgpack.Packer().pack
+"""Reused, because creating a packer costs more than packing a message."""
 
 
 class WireError(ValueError):
@@ -35,7 +38,7 @@ class WireError(ValueError):
 
 def encode(message: PeerMessage) -> bytes:
     tag, fields = _ENCODERS[type(message)]
-    packed: bytes = msgpack.packb([tag, *fields(message)])
+    packed: bytes = _pack([tag, *fields(message)])
     return packed
 
 
@@ -192,7 +195,7 @@ _TABLE: Final[list[tuple[int, type, dict[str, _FieldType]]]] = [
 """The tag, class and fields of each message. Fields are in dataclass order."""
 
 _APPEND_ENTRIES: Final = 5
-_Encoder = Callable[[Any], list[Any]]
+_Encoder = Callable[[Any], Sequence[Any]]
 _Decoder = Callable[[list[Any]], Any]
 _ENCODERS: Final[dict[type, tuple[int, _Encoder]]] = {}
 _DECODERS: Final[dict[int, _Decoder]] = {}
@@ -200,6 +203,8 @@ _DECODERS: Final[dict[int, _Decoder]] = {}
 
 def _encoder(kinds: dict[str, _FieldType]) -> _Encoder:
     packers = [(name, kind.pack) for name, kind in kinds.items()]
+    if len(kinds) > 1 and not any(pack for _, pack in packers):
+        return attrgetter(*kinds)
 
     def pack(message: Any) -> list[Any]:
         values = [(getattr(message, name), pack) for name, pack in packers]

@@ -250,10 +250,12 @@ class Replica:
     def take_effects(self) -> list[Send | Reply]:
         """Returns the effects produced since the last call."""
         effects: list[Send | Reply] = [*self._replies]
+        self._replies.clear()
+        if not (self._writes_out or self._reads_out or self._responses_out):
+            return effects
         effects += [Send(peer, ForwardWrites(tuple(writes))) for peer, writes in self._writes_out.items()]
         effects += [Send(peer, ForwardReads(tuple(reads))) for peer, reads in self._reads_out.items()]
         effects += [Send(peer, ForwardAnswers(tuple(batch))) for peer, batch in self._responses_out.items()]
-        self._replies.clear()
         self._writes_out.clear()
         self._reads_out.clear()
         self._responses_out.clear()

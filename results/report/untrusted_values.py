@@ -36,6 +36,8 @@ def mappings(value: Any) -> list[dict[str, Any]]:
 
 def whole(value: Any) -> int | None:
     """Converts a finite number to an integer by truncation. Returns None for anything else, including booleans."""
+    if type(value) is int:
+        return value
     if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(value):
         return None
     return int(value)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from typing import Any, Final
 
 from raftstorm.harness.simulation.interface import MessageSummary
@@ -48,7 +49,8 @@ def may_duplicate(message: Any) -> bool:
 
 def describe(message: Any) -> str:
     """Returns a label such as 'Heartbeat: commit 11, round 3'."""
-    name = type(message).__name__
+    kind: type = type(message)
+    name = kind.__name__
     match message:
         case raft.AppendEntries(previous_index=previous, previous_term=term, commit=commit, entries=entries):
             what = f"{len(entries)} from {previous + 1}" if entries else "nothing"
@@ -63,9 +65,10 @@ def describe(message: Any) -> str:
             return f"{name}: {len(reads)}"
         case replica.ForwardAnswers(answers=answers):
             return f"{name}: {len(answers)}"
-    parts = [f"{field} {getattr(message, field)}" for field in _fields(message) if field != "term"]
+    parts = [f"{field} {getattr(message, field)}" for field in _fields(kind)]
     return ": ".join([name, ", ".join(parts)] if parts else [name])
 
 
-def _fields(message: Any) -> list[str]:
-    return list(getattr(type(message), "__dataclass_fields__", ()))
+@cache
+def _fields(kind: type) -> list[str]:
+    return [field for field in getattr(kind, "__dataclass_fields__", ()) if field != "term"]
