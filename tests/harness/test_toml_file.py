@@ -1,4 +1,4 @@
-"""TOML files as people, their editors and their mistakes leave them."""
+"""Encodings, limits and error messages of TOML files."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TEXT = '# Größe\r\nname = "größer"\r\n\r\n[[host]]\r\naddress = "1.2.3.4"\r\
         TEXT.encode("utf-32"),
     ],
 )
-def test_every_encoding_that_says_which_it_is(tmp_path: Path, data: bytes) -> None:
+def test_encodings_with_a_byte_order_mark(tmp_path: Path, data: bytes) -> None:
     path = tmp_path / "hosts.toml"
     path.write_bytes(data)
     file = read_toml("The inventory", str(path))
@@ -33,7 +33,7 @@ def test_every_encoding_that_says_which_it_is(tmp_path: Path, data: bytes) -> No
 
 
 @pytest.mark.parametrize(
-    ("data", "sentence"),
+    ("data", "message"),
     [
         (TEXT.encode("cp1252"), "cannot be read at line 1: it is not UTF-8: save it as UTF-8."),
         ("a = 1\nb = 2".encode("utf-16-le"), "cannot be read at line 1: a NUL byte, so this is not a text file."),
@@ -46,15 +46,15 @@ def test_every_encoding_that_says_which_it_is(tmp_path: Path, data: bytes) -> No
         (b"a = 1\na = 2", "is not TOML: Cannot overwrite a value (at end of document): it was given before."),
     ],
 )
-def test_what_cannot_be_read_is_refused_in_a_sentence(tmp_path: Path, data: bytes, sentence: str) -> None:
+def test_unreadable_files_are_rejected(tmp_path: Path, data: bytes, message: str) -> None:
     path = tmp_path / "hosts.toml"
     path.write_bytes(data)
     with pytest.raises(BadInput) as raised:
         read_toml("The inventory", str(path))
-    assert str(raised.value).startswith(f"The inventory {path} {sentence}")
+    assert str(raised.value).startswith(f"The inventory {path} {message}")
 
 
-def test_lines_that_end_with_a_carriage_return_alone(tmp_path: Path) -> None:
+def test_carriage_return_line_endings(tmp_path: Path) -> None:
     path = tmp_path / "hosts.toml"
     path.write_bytes(b"# hosts\ra = 1\rb = sim\r")
     with pytest.raises(BadInput, match="line 3"):
@@ -63,14 +63,14 @@ def test_lines_that_end_with_a_carriage_return_alone(tmp_path: Path) -> None:
     assert read_toml("The inventory", str(path)).table_locations("host") == ["[[host]] 1 (line 3)"]
 
 
-def test_dots_in_text_are_no_keys(tmp_path: Path) -> None:
+def test_dots_in_strings_do_not_count_as_key_parts(tmp_path: Path) -> None:
     path = tmp_path / "dots.toml"
     dots = ".".join("a" * 99)
     path.write_text(f'a = "{dots}" # {dots}\nb = """\n"{dots}"\n"""\nc = \'\'\'{dots}\'\'\'\nd = 1.5')
     assert read_toml("The experiment", str(path)).content["c"] == dots
 
 
-def test_an_option_of_the_wrong_kind_is_told_with_its_file(tmp_path: Path) -> None:
+def test_type_error_names_the_file(tmp_path: Path) -> None:
     path = tmp_path / "nightly.toml"
     path.write_text("workload = 'register'\nseed = 1.5\n")
     with pytest.raises(BadInput) as raised:

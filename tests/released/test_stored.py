@@ -21,7 +21,7 @@ from raftstorm.harness.cluster.hosts.inventory import read_inventory
 from raftstorm.harness.control.keys import generate, private_text, public_text
 from raftstorm.results.comments import read_comments
 from tests.command import command
-from tests.harness.test_server_scripts import free_port
+from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import releases_with
 from tests.released.describe import field_paths
 

@@ -1,5 +1,4 @@
-"""What every place must do that claims it can: begin a fault, prove it, know that it is in force, lift it, prove that,
-and leave nothing."""
+"""The checks that every backend must pass for its capabilities: inject, verify, heal, and leave nothing behind."""
 
 from __future__ import annotations
 
@@ -21,20 +20,27 @@ from raftstorm.harness.system import Definite, Indefinite
 from raftstorm.harness.world import Future
 from raftstorm.harness.world.sync import Queue
 from tests.answering import answering
-from tests.end_to_end.conformance.sites import ANSWER_S, FAULT, LEADER_S, Check, Site, denied, proven
+from tests.end_to_end.conformance.sites import (
+    FAULT,
+    LEADER_S,
+    RESPONSE_TIMEOUT_S,
+    Check,
+    Site,
+    failure_reason,
+    verified,
+)
 from tests.harness.nemesis.fakes import FakeRecorder
 
 OTHER: Final = "f2"
 TOLERANCE_S: Final = 0.01
 WRITES: Final = 10
-AGAIN_S: Final = 0.05
-AGAIN_FOR_S: Final = 10.0
+RETRY_INTERVAL_S: Final = 0.05
+RETRY_TIMEOUT_S: Final = 10.0
 SUSTAINED_FOR_S: Final = 60.0
-"""What a fault needs may be there a little later."""
 
 
 async def starts(site: Site) -> None:
-    """Every server runs under a pid, answers in its node's name, and there is nothing to heal."""
+    """Every server runs, reports its node's name, and needs no healing."""
     for node in site.nodes:
         assert await site.system.pid(node)
         await answering(site.world, site.system, node)
@@ -42,65 +48,64 @@ async def starts(site: Site) -> None:
 
 
 def offers(claimed: Collection[str]) -> Check:
-    """That, and nothing else."""
+    """The backend has exactly these capabilities."""
 
     async def check(site: Site) -> None:
-        there = {name for name, means in vars(site.capabilities).items() if means is not None}
-        assert there == set(claimed)
+        available = {name for name, capability in vars(site.capabilities).items() if capability is not None}
+        assert available == set(claimed)
 
     return check
 
 
-async def answers(site: Site, name: str) -> bool:
-    status = await site.system.status(site.world, site.node(name), timeout_s=ANSWER_S)
+async def responds(site: Site, name: str) -> bool:
+    status = await site.system.status(site.world, site.node(name), timeout_s=RESPONSE_TIMEOUT_S)
     assert status is None or status.id == name
     return status is not None
 
 
 def every_variant(kind: FaultKind) -> Check:
-    """Each way in which a kind of fault strikes: both its ends are proven, and between them the place knows that
-    something is wrong."""
+    """Each variant is verified at both ends, and `verify_healed` fails in between."""
 
     async def check(site: Site) -> None:
-        means = getattr(site.capabilities, kind.needs)
+        capability = getattr(site.capabilities, kind.needs)
         async with site.work():
             for number, variant in enumerate(kind.variants):
                 await site.wait_leader()
                 injection = kind.plan(variant, site.view, Random(number))
                 begun = await injection.begin(FAULT, site.capabilities)
-                last_ns = site.world.now() + int(AGAIN_FOR_S * 1e9)
+                last_ns = site.world.now() + int(RETRY_TIMEOUT_S * 1e9)
                 while not begun.effective and site.world.now() < last_ns:
-                    # As the nemesis does: who was to hand over leads no more, or a log is too short to be damaged yet.
-                    proven(await injection.end(FAULT, site.capabilities))
-                    await site.world.sleep(AGAIN_S)
+                    # Retry like the nemesis: the leader may have changed, or the log may still be too short to corrupt.
+                    verified(await injection.end(FAULT, site.capabilities))
+                    await site.world.sleep(RETRY_INTERVAL_S)
                     await site.wait_leader()
                     injection = kind.plan(variant, site.view, Random(number))
                     begun = await injection.begin(FAULT, site.capabilities)
-                proven(begun)
+                verified(begun)
                 if not isinstance(injection, LeadershipTransfer):
-                    denied(await means.verify_healed())
+                    failure_reason(await capability.verify_healed())
                 await site.sustain(injection)
-                proven(await injection.end(FAULT, site.capabilities))
-                proven(await injection.end(FAULT, site.capabilities))  # it may be asked for again
+                verified(await injection.end(FAULT, site.capabilities))
+                verified(await injection.end(FAULT, site.capabilities))  # ending is idempotent
             await site.verify()
 
     return check
 
 
 async def cuts_add_up(site: Site) -> None:
-    """Two faults cut some of the same links: what one has cut stays so when the other is healed."""
+    """A link that two faults cut stays cut until both are healed."""
     network = site.capabilities.network
     assert network is not None
-    proven(await network.cut(FAULT, link_sets.components(site.names[:2], site.names[2:])))
-    proven(await network.cut(OTHER, link_sets.components(site.names[:1], site.names[1:])))
-    proven(await network.heal(FAULT))
-    denied(await network.verify_healed())
-    proven(await network.heal(OTHER))
-    proven(await network.verify_healed())
+    verified(await network.cut(FAULT, link_sets.components(site.names[:2], site.names[2:])))
+    verified(await network.cut(OTHER, link_sets.components(site.names[:1], site.names[1:])))
+    verified(await network.heal(FAULT))
+    failure_reason(await network.verify_healed())
+    verified(await network.heal(OTHER))
+    verified(await network.verify_healed())
 
 
 async def cuts_may_begin_at_once(site: Site) -> None:
-    """Of two rules for one link only one has anything to hold back."""
+    """Concurrent cuts are verified even though only one of their rules blocks any traffic."""
     network = site.capabilities.network
     assert network is not None
     cuts = {
@@ -109,31 +114,30 @@ async def cuts_may_begin_at_once(site: Site) -> None:
     }
     begun = {fault: site.world.spawn(network.cut(fault, links), name=fault) for fault, links in cuts.items()}
     for cutting in begun.values():
-        proven(await cutting)
-    proven(await network.heal(FAULT))
-    denied(await network.verify_healed())
-    proven(await network.heal(OTHER))
-    proven(await network.verify_healed())
+        verified(await cutting)
+    verified(await network.heal(FAULT))
+    failure_reason(await network.verify_healed())
+    verified(await network.heal(OTHER))
+    verified(await network.verify_healed())
 
 
 async def one_way_is_one_way(site: Site) -> None:
-    """A node that nobody hears still hears what the others agree on; one that hears nobody does not."""
+    """A node that cannot send still learns of commits, but one that cannot receive does not."""
     network = site.capabilities.network
     assert network is not None
     node = await follower(site)
     others = [name for name in site.names if name != node]
     unheard, deaf = link_sets.one_way([node], others), link_sets.one_way(others, [node])
-    proven(await network.cut(FAULT, unheard))
+    verified(await network.cut(FAULT, unheard))
     assert await learns(site, node)
-    proven(await network.heal(FAULT))
-    proven(await network.cut(OTHER, deaf))
+    verified(await network.heal(FAULT))
+    verified(await network.cut(OTHER, deaf))
     assert not await learns(site, node)
-    proven(await network.heal(OTHER))
+    verified(await network.heal(OTHER))
 
 
 async def follower(site: Site) -> str:
-    """One that is told what the others agree on. A leader that has just been elected has to hear from a node first, how
-    far it is."""
+    """Return a follower that receives commits. A new leader must first hear from it to learn its position."""
     async with site.world.timeout(LEADER_S):
         while True:
             await site.wait_leader()
@@ -144,19 +148,19 @@ async def follower(site: Site) -> str:
 
 
 async def learns(site: Site, name: str) -> bool:
-    """Whether the node comes to know of something that is written now, through the leader, which is another one."""
+    """Write through the leader, and return True if the node learns of it."""
     await site.wait_leader()
     assert site.view.leader not in (None, name)
     leader = site.node(site.view.leader or "")
-    session = site.system.connect(site.world, leader, timeout_s=ANSWER_S, session=f"s{site.world.now()}")
+    session = site.system.connect(site.world, leader, timeout_s=RESPONSE_TIMEOUT_S, session=f"s{site.world.now()}")
     try:
         index = (await session.write("k", 1)).log_index or 0
         for _ in range(WRITES):
-            await session.write("k", 1)  # a node learns with the next entry that one is committed
-            status = await site.system.status(site.world, site.node(name), timeout_s=ANSWER_S)
+            await session.write("k", 1)  # the next entry carries the commit index
+            status = await site.system.status(site.world, site.node(name), timeout_s=RESPONSE_TIMEOUT_S)
             if status is not None and status.applied >= index:
                 return True
-            await site.world.sleep(AGAIN_S)
+            await site.world.sleep(RETRY_INTERVAL_S)
     finally:
         session.close()
     return False
@@ -166,11 +170,11 @@ async def killed_servers_are_gone(site: Site) -> None:
     processes = site.capabilities.processes
     assert processes is not None
     before = await site.system.pid(site.node("n2"))
-    proven(await processes.kill(["n2"]))
+    verified(await processes.kill(["n2"]))
     assert await site.system.pid(site.node("n2")) is None
-    assert not await answers(site, "n2")
-    denied(await processes.kill(["n2"]))
-    proven(await processes.restart(["n2"]))
+    assert not await responds(site, "n2")
+    failure_reason(await processes.kill(["n2"]))
+    verified(await processes.restart(["n2"]))
     assert await site.system.pid(site.node("n2")) not in (None, before)
     await answering(site.world, site.system, site.node("n2"))
 
@@ -179,65 +183,64 @@ async def paused_servers_are_silent(site: Site) -> None:
     processes = site.capabilities.processes
     assert processes is not None
     before = await site.system.pid(site.node("n2"))
-    proven(await processes.pause(["n2"]))
+    verified(await processes.pause(["n2"]))
     assert await site.system.pid(site.node("n2")) == before
-    assert not await answers(site, "n2")
-    proven(await processes.resume(["n2"]))
+    assert not await responds(site, "n2")
+    verified(await processes.resume(["n2"]))
     await answering(site.world, site.system, site.node("n2"))
 
 
-def off_by_s(trouble: str) -> float:
-    """As verify_healed tells it. A process may be preempted between two clocks, so the last digits vary."""
-    found = re.search(r"the clock is off by ([-+][0-9.]+) s", trouble)
-    assert found is not None, trouble
+def off_by_s(error: str) -> float:
+    """Return a node's clock offset according to `verify_healed`. Preemption makes the last digits vary."""
+    found = re.search(r"the clock is off by ([-+][0-9.]+) s", error)
+    assert found is not None, error
     return float(found[1])
 
 
 async def clocks_add_up_and_outlive_servers(site: Site) -> None:
-    """Two faults turn one clock; the server comes back with it; and while it is down the clock can be set right."""
+    """Offsets add up, survive a restart, and can be healed while the server is down."""
     clocks, processes = site.capabilities.clocks, site.capabilities.processes
     assert clocks is not None
     assert processes is not None
-    proven(await clocks.shift(FAULT, {"n3": 7.0}))
-    proven(await clocks.shift(OTHER, {"n3": -120.5}))
-    assert off_by_s(denied(await clocks.verify_healed())) == pytest.approx(-113.5, abs=TOLERANCE_S)
-    proven(await processes.kill(["n3"]))
-    proven(await processes.restart(["n3"]))
-    assert off_by_s(denied(await clocks.verify_healed())) == pytest.approx(-113.5, abs=TOLERANCE_S)
-    proven(await clocks.shift(FAULT, {"n3": 0.0}))
-    proven(await processes.kill(["n3"]))
-    proven(await clocks.shift(OTHER, {"n3": 0.0}))
-    proven(await processes.restart(["n3"]))
+    verified(await clocks.shift(FAULT, {"n3": 7.0}))
+    verified(await clocks.shift(OTHER, {"n3": -120.5}))
+    assert off_by_s(failure_reason(await clocks.verify_healed())) == pytest.approx(-113.5, abs=TOLERANCE_S)
+    verified(await processes.kill(["n3"]))
+    verified(await processes.restart(["n3"]))
+    assert off_by_s(failure_reason(await clocks.verify_healed())) == pytest.approx(-113.5, abs=TOLERANCE_S)
+    verified(await clocks.shift(FAULT, {"n3": 0.0}))
+    verified(await processes.kill(["n3"]))
+    verified(await clocks.shift(OTHER, {"n3": 0.0}))
+    verified(await processes.restart(["n3"]))
     await site.verify()
 
 
-async def restarts_tell_what_they_did(site: Site) -> None:
+async def restarts_report_their_kills(site: Site) -> None:
     storm = Storm((site.names[1], site.names[3]), up_s=0.05, down_s=0.05)
-    told = await sustained(site, storm, lambda: len(storm.kills) >= 3)
-    assert [kill["nodes"] for kill in told["kills"]] == [list(storm.targets)] * len(storm.kills)
+    result = await sustained(site, storm, lambda: len(storm.kills) >= 3)
+    assert [kill["nodes"] for kill in result["kills"]] == [list(storm.targets)] * len(storm.kills)
     rolling = Rolling((*site.names[2:], *site.names[:2]))
-    told = await sustained(site, rolling, lambda: len(rolling.kills) == len(site.names))
-    assert told["kills"] == [{"nodes": [name]} for name in rolling.targets]
+    result = await sustained(site, rolling, lambda: len(rolling.kills) == len(site.names))
+    assert result["kills"] == [{"nodes": [name]} for name in rolling.targets]
     await site.verify()
 
 
 async def sustained(site: Site, injection: Storm | Rolling, until: Callable[[], bool]) -> Mapping[str, Any]:
-    """The evidence of its end. It is kept going until that holds."""
-    proven(await injection.begin(FAULT, site.capabilities))
+    """Sustain an injection until a condition holds, and return the evidence of its end."""
+    verified(await injection.begin(FAULT, site.capabilities))
     stop: Future[None] = site.world.future()
     sustaining = site.world.spawn(injection.sustain(FAULT, site.capabilities, site.world, stop), name="sustain")
     async with site.world.timeout(SUSTAINED_FOR_S):
         while not until():
-            await site.world.sleep(AGAIN_S)
+            await site.world.sleep(RETRY_INTERVAL_S)
     stop.set_result(None)
     await sustaining
     assert not any("trouble" in kill for kill in injection.kills)
-    return proven(await injection.end(FAULT, site.capabilities)).details
+    return verified(await injection.end(FAULT, site.capabilities)).details
 
 
 async def many_faults_at_once(site: Site) -> None:
-    """Of all the usual kinds and the membership's, as a run has them: each kind takes effect, and all that did is
-    lifted."""
+    """Run a schedule of the default kinds plus membership. Each kind must take effect and heal."""
     kinds = load_kinds(["partition", "kill", "pause", "clock", "membership"])
     recorder: Any = FakeRecorder(site.world)
     nemesis = Nemesis(site.world, kinds, site.capabilities, recorder, site.monitor.view)

@@ -1,8 +1,7 @@
-"""Where the suite runs: a cluster of each place, with a system (the bundled node, usually) started on it and a leader
-elected.
+"""Starts a cluster on each backend for the conformance checks, with a system installed and a leader elected.
 
-A place is brought up for one check, or for several in turn where each leaves it as it was, and must leave nothing
-behind. To add one, write how (a function that takes a check and runs it on a site), and name it in PLACES.
+Checks that leave the cluster unchanged may share one. To add a backend, write a function that runs a check on a `Site`
+and list it in `BACKENDS`.
 """
 
 from __future__ import annotations
@@ -53,26 +52,26 @@ NAMES: Final = ("n1", "n2", "n3", "n4", "n5")
 SEED: Final = 7
 LEADER_S: Final = 20.0
 HEALED_S: Final = 10.0
-LOOK_S: Final = 0.05
-ASK_S: Final = 0.25
-"""Between questions that start programs on every node."""
+POLL_S: Final = 0.05
+SLOW_POLL_S: Final = 0.25
+"""The interval for polls that start a program on every node."""
 SUSTAINED_S: Final = 0.25
 CONFIG: Final[Mapping[str, Any]] = {"segment_bytes": 1000}
-"""So that a log is of several files soon."""
+"""Makes the log span several files quickly."""
 FAULT: Final = "f1"
-ANSWER_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 1.0
 WRITE_S: Final = 0.03
 
 
 class Verified(Protocol):
-    """What all capabilities have."""
+    """The method that all capabilities share."""
 
     async def verify_healed(self) -> Evidence: ...
 
 
 @dataclass
 class Site:
-    """Nodes that have elected a leader."""
+    """A running cluster with an elected leader."""
 
     world: World
     nodes: Sequence[Node]
@@ -98,10 +97,10 @@ class Site:
     async def wait_leader(self) -> None:
         async with self.world.timeout(LEADER_S):
             while self.monitor.leader() is None:
-                await self.world.sleep(LOOK_S)
+                await self.world.sleep(POLL_S)
 
     async def shell(self, name: str, command: str) -> str:
-        """What the command, which succeeds, says on that node."""
+        """Run a command that must succeed on a node, and return its output."""
         finished = await self.node(name).control.run(command)
         assert finished.exit_code == 0, finished.stderr
         return finished.stdout
@@ -109,10 +108,10 @@ class Site:
     async def begin_and_end(self, injection: Injection) -> tuple[Evidence, Evidence]:
         begun = await injection.begin(FAULT, self.capabilities)
         ended = await injection.end(FAULT, self.capabilities)
-        return proven(begun), proven(ended)
+        return verified(begun), verified(ended)
 
     async def sustain(self, injection: Injection) -> None:
-        """For a moment, where it is to be."""
+        """Sustain an injection briefly, if it supports that."""
         if (sustain := getattr(injection, "sustain", None)) is not None:
             stop = self.world.future()
             going_on = self.world.spawn(sustain(FAULT, self.capabilities, self.world, stop), name="sustain")
@@ -122,7 +121,7 @@ class Site:
 
     @asynccontextmanager
     async def work(self) -> AsyncIterator[None]:
-        """Somebody writes all the time, wherever that works: idle nodes have nothing to lose."""
+        """Keep writing in the background, since idle nodes have nothing to lose."""
         writing = self.world.spawn(self._write(), name="write")
         try:
             yield
@@ -131,7 +130,9 @@ class Site:
 
     async def _write(self) -> None:
         sessions = [
-            self.system.connect(self.world, node, timeout_s=ANSWER_S, session=f"{node.name}@{self.world.now()}")
+            self.system.connect(
+                self.world, node, timeout_s=RESPONSE_TIMEOUT_S, session=f"{node.name}@{self.world.now()}"
+            )
             for node in self.nodes
         ]
         try:
@@ -145,30 +146,29 @@ class Site:
                 session.close()
 
     async def verify(self) -> None:
-        """That nothing is left of any fault, once servers that were started have come to themselves."""
-        for offered in vars(self.capabilities).values():
-            if offered is not None:
-                await until_healed(self.world, offered)
+        """Verify that all faults are healed, waiting for restarted servers."""
+        for capability in vars(self.capabilities).values():
+            if capability is not None:
+                await until_healed(self.world, capability)
 
 
-async def until_healed(world: World, offered: Verified) -> None:
+async def until_healed(world: World, capability: Verified) -> None:
     last_ns = world.now() + int(HEALED_S * 1e9)
-    while not (found := await offered.verify_healed()).effective and world.now() < last_ns:
-        await world.sleep(ASK_S)
-    proven(found)
+    while not (found := await capability.verify_healed()).effective and world.now() < last_ns:
+        await world.sleep(SLOW_POLL_S)
+    verified(found)
 
 
 Check = Callable[[Site], Awaitable[None]]
 
 
-def proven(evidence: Evidence) -> Evidence:
+def verified(evidence: Evidence) -> Evidence:
     assert evidence.effective, evidence.reason
     assert evidence.reason is None
     return evidence
 
 
-def denied(evidence: Evidence) -> str:
-    """Why it is not so."""
+def failure_reason(evidence: Evidence) -> str:
     assert not evidence.effective
     assert evidence.reason
     return evidence.reason
@@ -189,7 +189,7 @@ def on_docker(check: Check, system: str = "raft") -> None:
 def on_one(
     cluster: Cluster, config: Mapping[str, Any] = CONFIG, system: str = "raft"
 ) -> Iterator[Callable[[Check], None]]:
-    """What does checks on that cluster, one after the other. `config`: of its nodes (node_image/driver/config.py)."""
+    """Yield a function that runs checks on one shared cluster. `config` overrides the nodes' configuration."""
     with asyncio.Runner() as runner:
         stack = AsyncExitStack()
         site = runner.run(stack.enter_async_context(_on_processes(cluster, system, config)))
@@ -207,7 +207,7 @@ def on_one_local(
     names: Sequence[str] = NAMES,
     faulty_disks: bool = True,
 ) -> Iterator[Callable[[Check], None]]:
-    """`faulty_disks`: those that can lose power and fail, where there can be any."""
+    """Like `on_one` for local nodes, with faulty disks if requested and available."""
     name = f"test-conformance-{uuid4().hex[:8]}"
     with on_one(
         LocalCluster(name, names, faulty_disks=faulty_disks and not faulty_disk.unavailable_reason()), config, system
@@ -224,7 +224,7 @@ def on_local(check: Check, system: str = "raft") -> None:
 
 
 def on_hosts(check: Check) -> None:
-    """Hosts that are there before, and as they were afterwards."""
+    """Run a check on existing hosts, and verify that they are unchanged afterwards."""
     with TemporaryDirectory() as folder, hosts(NAMES, ensure(lambda text: None), Path(folder)) as machines:
         before = machines.states()
         name = f"test-conformance-{uuid4().hex[:8]}"
@@ -234,8 +234,8 @@ def on_hosts(check: Check) -> None:
         assert not changes, changes
 
 
-async def _check(place: AbstractAsyncContextManager[Site], check: Check) -> None:
-    async with place as site:
+async def _check(backend: AbstractAsyncContextManager[Site], check: Check) -> None:
+    async with backend as site:
         await check(site)
 
 
@@ -250,7 +250,7 @@ async def _on_processes(
         await asyncio.gather(*(system.start(node) for node in cluster.nodes))
         world = RealWorld(SEED)
         capabilities = cluster.capabilities(world, system).without(unsupported_capabilities(system))
-        async with _led(world, cluster.nodes, system, capabilities) as site:
+        async with _with_leader(world, cluster.nodes, system, capabilities) as site:
             yield site
     finally:
         await cluster.down()
@@ -261,11 +261,13 @@ def in_simulation(check: Check) -> None:
     configs = {name: NodeConfig(node=name, peers=frozenset(NAMES), **CONFIG) for name in NAMES}
     cluster = SimulatedCluster(world, configs)
     cluster.start()
-    world.run(_check(_led(world, cluster.nodes, SimulatedSystem(cluster), simulated(cluster)), check))
+    world.run(_check(_with_leader(world, cluster.nodes, SimulatedSystem(cluster), simulated(cluster)), check))
 
 
 @asynccontextmanager
-async def _led(world: World, nodes: Sequence[Node], system: System, capabilities: Capabilities) -> AsyncIterator[Site]:
+async def _with_leader(
+    world: World, nodes: Sequence[Node], system: System, capabilities: Capabilities
+) -> AsyncIterator[Site]:
     monitor = Monitor(world, system, nodes, lambda line: None, wall_base_ns=0)
     monitor.start()
     try:
@@ -276,10 +278,10 @@ async def _led(world: World, nodes: Sequence[Node], system: System, capabilities
         monitor.stop()
 
 
-PLACES: Final[dict[str, Callable[[Check], None]]] = {
+BACKENDS: Final[dict[str, Callable[[Check], None]]] = {
     "docker": on_docker,
     "local": on_local,
     "ssh": on_hosts,
     "sim": in_simulation,
 }
-"""By the names that `--cluster` takes."""
+"""Keyed by the values of `--cluster`."""

@@ -18,8 +18,10 @@ ALIVE, DEAD = "alive", "dead"
 
 
 class FakeEngine:
-    """Containers a, b, ... with these owners, and a network and a volume for each. `late`: those whose container comes
-    up only when their network is to go."""
+    """Has a container, a network and a volume per owner.
+
+    The containers in `late` appear only when their network is being removed.
+    """
 
     def __init__(self, things: dict[str, dict[str, str]], tags: list[str] | None = None, late: str = "") -> None:
         self.things = things
@@ -101,7 +103,7 @@ def test_next_run_removes_only_crashed_clusters(engine: FakeEngine) -> None:
 
 
 def test_resources_created_during_cleanup_are_removed() -> None:
-    """Its harness was killed in the middle of asking for it."""
+    """The harness was killed while the engine was still creating a container."""
     engine = FakeEngine({"crashed": labels("crashed", DEAD)}, late="crashed")
     cleaned = cleanup.remove_run(engine, "crashed")  # type: ignore[arg-type]
     assert (cleaned.containers, cleaned.networks, cleaned.volumes) == (["c-crashed"], ["n-crashed"], ["v-crashed"])

@@ -26,7 +26,7 @@ from raftstorm.harness.node.capabilities import Link, Network
 from raftstorm.harness.node.layout import IMAGE, DeclaredPorts
 from raftstorm.harness.shell.execution import python_command
 from raftstorm.harness.world.real import RealWorld
-from tests.harness.whole_runs import run
+from tests.end_to_end.processes import run
 from tests.hosts import hosts
 
 NAMES = ("n1", "n2")

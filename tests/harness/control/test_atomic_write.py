@@ -12,7 +12,7 @@ from raftstorm.harness.control.atomic_write import atomic_write_command
 
 @pytest.mark.parametrize(("arrives", "there"), [(b"new!", b"new!"), (b"new", b"old"), (b"", b"old")])
 def test_partial_upload_is_discarded(tmp_path: Path, arrives: bytes, there: bytes) -> None:
-    """As it is when the harness is killed while it sends: nobody is left who could tell."""
+    """This happens when the harness is killed during an upload."""
     file = tmp_path / "a file's name"
     file.write_bytes(b"old")
     done = subprocess.run(["sh", "-c", atomic_write_command(str(file), len(b"new!"), mode=0o600)], input=arrives)

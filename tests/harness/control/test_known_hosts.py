@@ -19,7 +19,7 @@ CASES = [
     ("HASHED:[localhost]:2222 KEY", "LOCALHOST", 2222, True),
     ("[localhost]:2223 KEY", "localhost", 2222, False),
     ("[localhost]:2222 KEY", "localhost", 22, False),
-    # A plain name holds for every port, unless there is something by the port's own.
+    # A plain name applies to every port that has no entry of its own.
     ("localhost KEY", "localhost", 2222, True),
     ("HASHED:localhost KEY", "localhost", 2222, True),
     ("[localhost]:2222 OTHER\nlocalhost KEY", "localhost", 2222, False),
@@ -37,7 +37,7 @@ CASES = [
 
 
 def text_of(lines: str, key: paramiko.PKey = KEY) -> str:
-    """HASHED:name stands for its hash."""
+    """Build a known_hosts file, replacing HASHED:name with the name's hash."""
     words = [
         paramiko.HostKeys.hash_host(word.removeprefix("HASHED:")) if word.startswith("HASHED:") else word
         for word in lines.replace("\n", " \n ").split(" ")

@@ -23,7 +23,7 @@ Use = Callable[[SshControl], Awaitable[None]]
 
 @pytest.mark.docker
 def test_control(node_image: str) -> None:
-    """One container for all of it: bringing it up takes longer than everything that is tried."""
+    """The checks share one container, since starting it takes longer than all of them."""
 
     async def main() -> None:
         cluster = DockerCluster(f"test-{uuid4().hex[:8]}", ["n1"], image=node_image)
@@ -38,8 +38,8 @@ def test_control(node_image: str) -> None:
                 time_limits,
                 wrong_keys,
                 many_keys,
-                a_broken_line,
-                a_frozen_daemon,
+                broken_connection,
+                frozen_daemon,
                 clocks,
                 closing,
             ):
@@ -59,7 +59,7 @@ async def commands(control: SshControl) -> None:
         ("wc -c", b"x" * 3_000_000, CommandResult(0, "3000000\n", "")),
         ("kill -9 $$", b"", CommandResult(-1, "", "")),
         ("head -c 3000000 /dev/zero | tr '\\0' e >&2; echo out", b"", CommandResult(0, "out\n", "e" * 3_000_000)),
-        # A server that is left running does not hold the line.
+        # A background server does not keep the channel open.
         ("setsid sleep 60 < /dev/null > /dev/null 2>&1 & echo gone", b"", CommandResult(0, "gone\n", "")),
     ):
         assert await control.run(command, input=given) == finished, command
@@ -77,7 +77,7 @@ async def files(control: SshControl) -> None:
 
 
 async def many_at_once(control: SshControl) -> None:
-    """Short commands, with and without input, on one line: none breaks it for the others."""
+    """Concurrent commands, with and without input, do not break their shared connection."""
     line = control._transport
     for input in (b"", b"nobody reads this") * 5:
         finished = await asyncio.gather(*(control.run(f"echo {number}", input=input) for number in range(30)))
@@ -96,7 +96,7 @@ async def time_limits(control: SshControl) -> None:
 
 
 async def wrong_keys(control: SshControl) -> None:
-    """Another host's key, and a client key that is not admitted."""
+    """A wrong host key and an unauthorised client key are both rejected."""
     endpoint = control._endpoint
     for changed, complaint in (
         (replace(endpoint, host_keys=(generate(),)), "[Hh]ost key"),
@@ -109,7 +109,7 @@ async def wrong_keys(control: SshControl) -> None:
 
 
 async def many_keys(control: SshControl) -> None:
-    """More than a daemon looks at over one connection; the next dial begins with the one that it admitted."""
+    """Login works with more keys than sshd accepts per connection, and then remembers the right one."""
     endpoint = control._endpoint
     strangers = [generate() for _ in range(13)]
     for keys in ([*strangers, *endpoint.client_keys], [*strangers, *endpoint.client_keys, *strangers]):
@@ -119,8 +119,8 @@ async def many_keys(control: SshControl) -> None:
         await agents.close()
 
 
-async def a_frozen_daemon(control: SshControl) -> None:
-    """Commands end in time though nothing is answered, and one that was under way too; then the line is good again."""
+async def frozen_daemon(control: SshControl) -> None:
+    """Commands time out while sshd is paused, and the connection works again afterwards."""
     line, other = control._transport, SshControl(control._endpoint)
     daemon = (await control.run("ps -o ppid= -p $$")).stdout.strip()
     under_way = asyncio.ensure_future(control.run("sleep 60", timeout_s=2.0))
@@ -139,7 +139,7 @@ async def a_frozen_daemon(control: SshControl) -> None:
 
 
 async def clocks(control: SshControl) -> None:
-    """The wall clock of the harness's machine is set an hour ahead and back again, whenever somebody looks at it."""
+    """Jumps of the harness's wall clock do not affect timeouts."""
     true_time, looks = time.time, count()
     with patch("time.time", lambda: true_time() + 3600 * (next(looks) % 2)):
         await many_at_once(control)
@@ -153,8 +153,8 @@ async def clocks(control: SshControl) -> None:
     assert next(looks) > 100
 
 
-async def a_broken_line(control: SshControl) -> None:
-    """The command under which it broke fails; the next one dials again."""
+async def broken_connection(control: SshControl) -> None:
+    """A disconnect fails the running command, and the next one reconnects."""
     with pytest.raises(ControlError, match="Node n1 could not be controlled"):
         await control.run("kill -9 $(ps -o ppid= -p $$); sleep 60")
     assert (await control.run("echo back")).stdout == "back\n"

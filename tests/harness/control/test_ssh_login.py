@@ -32,7 +32,7 @@ def test_timeout_before_the_handshake(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_close_while_connecting(monkeypatch: pytest.MonkeyPatch) -> None:
     dialling, closing = threading.Event(), threading.Event()
-    transport = Mock(open_session=Mock(side_effect=EOFError))  # a mock's channel would have output without end
+    transport = Mock(open_session=Mock(side_effect=EOFError))  # a mock's channel would produce endless output
 
     def dialled(end: Endpoint, deadline: float) -> tuple[Mock, Mock]:
         dialling.set()

@@ -1,7 +1,4 @@
-"""Runs a generator on its own: no world, no clients, only processes that answer after a while.
-
-The result is the history that such processes would make, as a list of events.
-"""
+"""Runs a generator against simulated processes with given latencies, and returns the history."""
 
 from __future__ import annotations
 
@@ -16,27 +13,27 @@ from raftstorm.harness.generator.base import NS, Context, Dice, Generator
 from raftstorm.harness.generator.lift import Source, lift
 
 Outcome: TypeAlias = "Callable[[Invocation, Random], tuple[float, Completion]]"
-"""From an invocation to the seconds it takes and its completion."""
+"""Maps an invocation to its latency in seconds and its completion."""
 
 MAX_EVENTS = 1_000_000
 
 
 class Stuck(Exception):
-    """The generator is pending, and no operation is under way that could change that."""
+    """The generator is pending, and no running operation could change that."""
 
 
 def perfect(latency_s: float = 0.0) -> Outcome:
-    """Every operation is ok after this long."""
+    """Every operation succeeds after a fixed latency."""
     return lambda invocation, rng: (latency_s, Completion(type=EventType.OK, value=invocation.value))
 
 
 def crashing(latency_s: float = 0.0) -> Outcome:
-    """No operation gets an answer."""
+    """Every operation has an indeterminate outcome."""
     return lambda invocation, rng: (latency_s, Completion(type=EventType.INFO, value=invocation.value))
 
 
 def uneven(mean_s: float, *, fail: float = 0.1, info: float = 0.1) -> Outcome:
-    """Exponentially distributed latencies, and shares of operations that fail or have an unknown outcome."""
+    """Latencies are exponential, and given fractions of the operations fail or are indeterminate."""
 
     def outcome(invocation: Invocation, rng: Random) -> tuple[float, Completion]:
         point = rng.random()
@@ -55,8 +52,7 @@ def simulate(
     seed: int = 0,
     most_events: int = MAX_EVENTS,
 ) -> list[Event]:
-    """The history of a generator, until it is exhausted and all operations have completed, or until there are this many
-    events. Raises Stuck."""
+    """Run a generator until it is exhausted or the event limit is reached. Raises Stuck."""
     return _Simulation(lift(source), concurrency, nemesis, outcome or perfect(), seed).run(most_events)
 
 
@@ -77,7 +73,7 @@ class _Simulation:
     def run(self, most_events: int) -> list[Event]:
         while len(self._events) < most_events:
             step = self._generator.next(self._context())
-            if isinstance(step, tuple) and not self._sooner(step[0].time):
+            if isinstance(step, tuple) and not self._completes_before(step[0].time):
                 invocation, self._generator = step
                 self._issue(invocation)
             elif self._running:
@@ -95,8 +91,8 @@ class _Simulation:
         dice = Dice(self._seed, self._step)
         return Context(self._time, self._free, everyone, tuple(self._processes), self._concurrency, dice)
 
-    def _sooner(self, time: int) -> bool:
-        """Whether an operation completes before this time."""
+    def _completes_before(self, time: int) -> bool:
+        """Return True if an operation completes before this time."""
         return bool(self._running) and self._running[0][0] < time
 
     def _issue(self, invocation: Invocation) -> None:
@@ -109,7 +105,7 @@ class _Simulation:
         latency_s, completion = self._outcome(invocation, self._rng)
         due = self._time + round(latency_s * NS)
         heappush(self._running, (due, self._step, invocation, completion))
-        self._tell(invocation, EventType.INVOKE, invocation.value)
+        self._record(invocation, EventType.INVOKE, invocation.value)
 
     def _complete(self) -> None:
         due, _, invocation, completion = heappop(self._running)
@@ -117,11 +113,11 @@ class _Simulation:
         thread = self._context().thread_of(invocation.process)
         self._free |= 1 << thread
         process = self._processes[thread]
-        self._tell(invocation, completion.type, completion.value)
+        self._record(invocation, completion.type, completion.value)
         if completion.type is EventType.INFO and isinstance(process, int):
             self._processes[thread] = process + self._concurrency
 
-    def _tell(self, invocation: Invocation, kind: EventType, value: object) -> None:
+    def _record(self, invocation: Invocation, kind: EventType, value: object) -> None:
         event = Event(
             index=len(self._events),
             time=self._time,

@@ -1,4 +1,4 @@
-"""Every combinator in virtual time, as a table of what is invoked: (seconds, process, operation)."""
+"""Each combinator in virtual time, checked against a table of (seconds, process, operation)."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def table(source: gen.Source, **options: Any) -> list[Row]:
     ]
 
 
-def test_numbered_counts_the_operations_that_it_has_given() -> None:
+def test_numbered_counts_issued_operations() -> None:
     source = gen.limit(4, gen.numbered(lambda number, context: {"f": "w", "value": number} if number < 3 else None))
     invoked = [event.value for event in simulate(source, concurrency=2) if event.type is EventType.INVOKE]
     assert invoked == [0, 1, 2]
 
 
-def test_threads_share_the_work_evenly_also_beside_other_workloads() -> None:
+def test_threads_share_work_evenly_next_to_other_workloads() -> None:
     """A workload with a few of a run's many threads does not favour its first."""
     source = gen.reserve((90, None), gen.limit(2000, RS))
     counts = [0] * 100
@@ -111,8 +111,8 @@ def test_pace_of_one_process(source: gen.Source, latency_s: float, expected: lis
     assert times(table(source, concurrency=1, outcome=perfect(latency_s))) == expected
 
 
-def test_a_little_lateness_is_made_up_for() -> None:
-    """Operations due every second, the process free 20 ms late for the second: the third is on time again."""
+def test_rate_catches_up_after_a_small_delay() -> None:
+    """The second operation is 20 ms late, and the third is on time again."""
 
     def late_once(invocation: Invocation, rng: Random) -> tuple[float, Completion]:
         return 1.02 if invocation.time == 0 else 0.5, Completion(type=EventType.OK)
@@ -165,8 +165,8 @@ def test_until_ok_tries_until_one_is_ok() -> None:
     assert rows == [(0, 0, "r"), (1, 0, "r"), (2, 1, "r"), (3, 1, "r")]
 
 
-def test_until_ok_is_not_fooled_by_the_operations_of_others() -> None:
-    """Process 0's reads fail; process 1's writes are ok, and are none of until-ok's business."""
+def test_until_ok_ignores_other_operations() -> None:
+    """Process 0's reads fail, while process 1's unrelated writes succeed."""
     outcome = answering(lambda invocation: EventType.FAIL if invocation.f == "r" else EventType.OK)
     source = gen.reserve((1, gen.limit(4, gen.until_ok(RS))), gen.limit(4, WS))
     assert names(table(source, concurrency=2, outcome=outcome)).count("r") == 4
@@ -175,7 +175,7 @@ def test_until_ok_is_not_fooled_by_the_operations_of_others() -> None:
 # Choice
 
 
-def test_mix_keeps_its_shares_and_drops_what_is_exhausted() -> None:
+def test_mix_keeps_proportions_and_drops_exhausted_sources() -> None:
     rows = names(table(gen.limit(3000, gen.mix([RS, WS, C], weights=[3, 1, 1])), concurrency=1))
     assert rows.count("c") == 1
     assert rows.count("r") / len(rows) == pytest.approx(0.75, abs=0.03)
@@ -183,7 +183,7 @@ def test_mix_keeps_its_shares_and_drops_what_is_exhausted() -> None:
     assert table(gen.mix([])) == []
 
 
-def test_any_of_takes_what_comes_first() -> None:
+def test_any_of_takes_the_earliest_operation() -> None:
     source = gen.any_of(gen.limit(3, gen.delay(2, RS)), gen.limit(2, gen.delay(3, [W, W])))
     rows = table(source, concurrency=1)
     assert [(time, f) for time, _, f in rows if time > 0] == [(2, "r"), (3, "w"), (4, "r")]
@@ -193,7 +193,7 @@ def test_any_of_takes_what_comes_first() -> None:
 # Threads
 
 
-def test_reserve_keeps_threads_apart_also_when_processes_crash() -> None:
+def test_reservations_survive_process_crashes() -> None:
     source = gen.reserve((1, gen.limit(20, RS)), (2, gen.limit(20, WS)), gen.limit(20, gen.repeat(C)))
     rows = table(source, concurrency=5, outcome=uneven(1.0, info=0.5), seed=5)
     used = {f: {int(process) % 5 for _, process, g in rows if g == f} for f in "rwc"}
@@ -211,17 +211,17 @@ def test_reserve_shares_the_pace_by_threads() -> None:
     assert rows.count("r") / len(rows) == pytest.approx(0.75, abs=0.04)
 
 
-def test_each_process_has_a_copy_of_its_own() -> None:
+def test_each_process_gets_its_own_copy() -> None:
     rows = table(gen.each_process([R, W]), outcome=perfect(1.0))
     assert sorted(rows) == [(time, process, f) for time, f in ((0, "r"), (1, "w")) for process in range(3)]
 
 
-def test_each_process_begins_anew_for_a_process_that_takes_over() -> None:
+def test_each_process_restarts_for_a_successor() -> None:
     rows = table(gen.limit(4, gen.each_process([R, W])), concurrency=1, outcome=crashing(1.0))
     assert rows == [(0, 0, "r"), (1, 1, "r"), (2, 2, "r"), (3, 3, "r")]
 
 
-def test_clients_and_nemesis_keep_to_themselves() -> None:
+def test_clients_and_nemesis_use_separate_threads() -> None:
     source = gen.clients(gen.limit(4, gen.delay(1, RS)), gen.limit(2, gen.delay(2, WS)))
     rows = table(source, concurrency=2, nemesis=True)
     assert sorted((time, f) for time, _, f in rows) == [(0, "r"), (0, "w"), (1, "r"), (2, "r"), (2, "w"), (3, "r")]
@@ -231,7 +231,7 @@ def test_clients_and_nemesis_keep_to_themselves() -> None:
     assert table(gen.nemesis(W), concurrency=1) == []
 
 
-def test_a_generator_that_waits_for_nothing_is_found_out() -> None:
+def test_stuck_generator_is_detected() -> None:
     class Never:
         def next(self, context: gen.Context) -> gen.Step:
             return gen.PENDING
@@ -243,7 +243,7 @@ def test_a_generator_that_waits_for_nothing_is_found_out() -> None:
         simulate(Never())
 
 
-def test_pending_until_a_time_is_asked_again_then() -> None:
+def test_pending_generator_is_retried_at_its_time() -> None:
     class Later:
         def next(self, context: gen.Context) -> gen.Step:
             if context.time < 5e9:

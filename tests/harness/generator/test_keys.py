@@ -1,4 +1,4 @@
-"""Independent keys: how they share threads, when they are replaced."""
+"""How independent keys share threads and are replaced."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def invokes(events: list[Event]) -> list[Event]:
     return [event for event in events if event.type is EventType.INVOKE]
 
 
-def test_every_key_gets_its_operations_and_then_a_fresh_one_takes_its_place() -> None:
+def test_key_is_replaced_after_its_operations() -> None:
     source = gen.limit(
         70,
         gen.independent(lambda n: f"k{n}", lambda key: RS, processes_per_key=2, ops_per_key=10, keys_at_once=2),
@@ -63,13 +63,13 @@ def test_no_key_has_more_processes_at_once_than_allowed() -> None:
     assert most == 2
 
 
-def test_keys_end_and_so_does_the_generator() -> None:
+def test_generator_ends_with_its_keys() -> None:
     source = gen.independent(["a", "b", "c"], lambda key: gen.repeat({"f": "r"}, 4), processes_per_key=1)
     assert Counter(event.key for event in invokes(simulate(source, concurrency=2))) == {"a": 4, "b": 4, "c": 4}
 
 
 def test_all_processes_take_part_in_all_keys() -> None:
-    """Slot and thread are drawn independently: no key is left to a few of the processes that may serve it."""
+    """Slots and threads are chosen independently."""
     source = gen.limit(2000, gen.independent(lambda n: f"k{n}", lambda key: RS, processes_per_key=20, keys_at_once=5))
     events = invokes(simulate(source, concurrency=10, outcome=perfect(0.0)))
     pairs = Counter((event.key, event.process) for event in events)
@@ -77,8 +77,8 @@ def test_all_processes_take_part_in_all_keys() -> None:
     assert min(pairs.values()) > 15
 
 
-def test_a_keys_generator_hears_of_its_own_operations_alone() -> None:
-    heard: list[tuple[str, str | None]] = []
+def test_generator_of_a_key_sees_only_its_events() -> None:
+    seen: list[tuple[str, str | None]] = []
 
     class Listener:
         def __init__(self, key: str) -> None:
@@ -89,10 +89,10 @@ def test_a_keys_generator_hears_of_its_own_operations_alone() -> None:
             return (step[0], self) if isinstance(step, tuple) else step
 
         def update(self, context: gen.Context, event: Event) -> gen.Generator:
-            heard.append((self.key, event.key))
+            seen.append((self.key, event.key))
             return self
 
     source = gen.limit(40, gen.independent(["a", "b"], Listener, processes_per_key=1))
     simulate(source, concurrency=2)
-    assert len(heard) == 80
-    assert all(own == key for own, key in heard)
+    assert len(seen) == 80
+    assert all(own == key for own, key in seen)

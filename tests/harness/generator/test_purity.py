@@ -1,4 +1,4 @@
-"""Generators are values: asking changes nothing, and one seed gives one history."""
+"""Generators have no side effects, and a seed determines the history."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def everything() -> gen.Generator:
     )
 
 
-class AskedTwice:
-    """Asks its generator twice each time, with the dice thrown anew, and insists on the same answer."""
+class CalledTwice:
+    """Calls `next` twice with fresh randomness, and asserts that the results are equal."""
 
     def __init__(self, inner: gen.Generator) -> None:
         self.inner = inner
@@ -47,19 +47,21 @@ class AskedTwice:
         assert isinstance(first, tuple) == isinstance(second, tuple)
         if isinstance(first, tuple) and isinstance(second, tuple):
             assert first[0] == second[0]
-            return second[0], AskedTwice(second[1])
+            return second[0], CalledTwice(second[1])
         assert first == second
         return second
 
     def update(self, context: gen.Context, event: Event) -> gen.Generator:
-        return AskedTwice(self.inner.update(context, event))
+        return CalledTwice(self.inner.update(context, event))
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_asking_changes_nothing(seed: int) -> None:
+def test_next_has_no_side_effects(seed: int) -> None:
     outcome = uneven(0.05, info=0.05)
     asked_once = simulate(everything(), concurrency=6, outcome=outcome, seed=seed, most_events=5000)
-    assert simulate(AskedTwice(everything()), concurrency=6, outcome=outcome, seed=seed, most_events=5000) == asked_once
+    assert (
+        simulate(CalledTwice(everything()), concurrency=6, outcome=outcome, seed=seed, most_events=5000) == asked_once
+    )
     assert len(asked_once) > 100
 
 
@@ -71,7 +73,7 @@ def test_one_seed_one_history() -> None:
     assert history(1) != history(2)
 
 
-def test_dice_fall_evenly() -> None:
+def test_random_numbers_are_uniform() -> None:
     counts = [0] * 7
     for step in range(7000):
         counts[gen.Dice(5, step).below(7)] += 1

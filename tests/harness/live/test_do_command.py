@@ -20,7 +20,7 @@ from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.script import script_from_history
 from tests.command import command
 from tests.end_to_end.cleanup.machine import processes_of
-from tests.harness.whole_runs import finish, lines, run, start, wait
+from tests.end_to_end.processes import finish, lines, run, start, wait
 
 CLUSTER = ["--nodes", "3", "--rate", "100"]
 ENOUGH = 300

@@ -18,7 +18,7 @@ from select import select
 import pytest
 
 from tests.end_to_end.cleanup.machine import processes_of
-from tests.harness.whole_runs import DEADLINE_S, ROOT, wait
+from tests.end_to_end.processes import DEADLINE_S, ROOT, wait
 
 F10 = b"\x1b[21~"
 

@@ -1,4 +1,4 @@
-"""A cluster that exists only as far as faults touch it."""
+"""A fake cluster and recorder for tests of the nemesis."""
 
 from __future__ import annotations
 
@@ -14,13 +14,16 @@ from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
 
 STEP_S = 0.01
-"""What it takes to reach a node."""
+"""The latency of each call to a node."""
 
 
 @dataclass
 class FakeCluster:
-    """Network, Processes and Clocks in one. `scripts` says what is wrong, by method: each call takes the next word
-    ("fine", "weak": no effect, "lost": ControlError), and the last word stands for all that follow."""
+    """Implements Network, Processes and Clocks.
+
+    `scripts` lists each method's outcomes in order, and the last one repeats: "fine", "weak" (no effect) or "lost"
+    (ControlError).
+    """
 
     world: VirtualWorld
     nodes: tuple[str, ...] = ("n1", "n2", "n3", "n4", "n5")
@@ -37,7 +40,7 @@ class FakeCluster:
         return Capabilities(network=self, processes=self, clocks=self)
 
     @property
-    def whole(self) -> bool:
+    def healthy(self) -> bool:
         return not (self.cuts or self.down or self.stopped or any(self.offsets.values()))
 
     def statuses(self) -> dict[str, Status | None]:
@@ -48,50 +51,50 @@ class FakeCluster:
         return Status(id=name, term=1, role=role, leader=self.leader, commit=0, applied=0, wall=0, mono=0)
 
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
-        if await self._goes_well("cut"):
+        if await self._succeeds("cut"):
             self.cuts[fault] = frozenset(links)
         return self._evidence("cut", fault in self.cuts)
 
     async def heal(self, fault: str) -> Evidence:
-        if well := await self._goes_well("heal"):
+        if well := await self._succeeds("heal"):
             self.cuts.pop(fault, None)
         return self._evidence("heal", well)
 
     async def kill(self, names: Collection[str]) -> Evidence:
         assert not self.down & set(names), "killed twice"
         assert not self.stopped & set(names), "killed while paused"
-        if await self._goes_well("kill"):
+        if await self._succeeds("kill"):
             self.down |= set(names)
         return self._evidence("kill", set(names) <= self.down)
 
     async def restart(self, names: Collection[str], *, prove: bool = True) -> Evidence:
-        if await self._goes_well("restart"):
+        if await self._succeeds("restart"):
             self.down -= set(names)
         return self._evidence("restart", not self.down & set(names))
 
     async def pause(self, names: Collection[str]) -> Evidence:
         assert not self.down & set(names), "paused while down"
         assert not self.stopped & set(names), "paused twice"
-        if await self._goes_well("pause"):
+        if await self._succeeds("pause"):
             self.stopped |= set(names)
         return self._evidence("pause", set(names) <= self.stopped)
 
     async def resume(self, names: Collection[str]) -> Evidence:
-        if await self._goes_well("resume"):
+        if await self._succeeds("resume"):
             self.stopped -= set(names)
         return self._evidence("resume", not self.stopped & set(names))
 
     async def shift(self, fault: str, offsets_s: Mapping[str, float], *, prove: bool = True) -> Evidence:
-        if await self._goes_well("shift"):
+        if await self._succeeds("shift"):
             kept = {name: seconds for name, seconds in offsets_s.items() if seconds}
             self.offsets[fault] = kept
         return self._evidence("shift", True)
 
     async def verify_healed(self) -> Evidence:
-        well = await self._goes_well("verify")
-        return Evidence(effective=well and self.whole, reason=None if well and self.whole else "n3 is not whole")
+        well = await self._succeeds("verify")
+        return Evidence(effective=well and self.healthy, reason=None if well and self.healthy else "n3 is not whole")
 
-    async def _goes_well(self, method: str) -> bool:
+    async def _succeeds(self, method: str) -> bool:
         self.calls.append(method)
         await self.world.sleep(STEP_S)
         script = self.scripts.get(method, ["fine"])
@@ -117,7 +120,7 @@ class FakeRecorder:
 
     @property
     def lines(self) -> list[str]:
-        """Every event in a few words: "f1 begin ok", "f1 begin fail no-target"."""
+        """Summarise each event, such as "f1 begin ok" or "f1 begin fail no-target"."""
         return [self._line(event) for event in self.events if event.type is not EventType.INVOKE]
 
     def _line(self, event: Event) -> str:

@@ -1,4 +1,4 @@
-"""Exact faults: they hit what is written, nothing else, and wait for nodes that another fault holds."""
+"""Exact faults hit only their targets, and wait for nodes that another fault holds."""
 
 from __future__ import annotations
 
@@ -34,8 +34,7 @@ VIEW = ClusterView(FIVE, "n2", deposed="n4")
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
-def test_what_was_planned_can_be_made_again(kind: FaultKind) -> None:
-    """Through what a begin event says of it."""
+def test_begin_event_rebuilds_the_same_injection(kind: FaultKind) -> None:
     for variant in kind.variants:
         for seed in range(10):
             planned = kind.plan(variant, VIEW, Random(seed))
@@ -57,12 +56,12 @@ def test_what_was_planned_can_be_made_again(kind: FaultKind) -> None:
     ],
 )
 def test_shapes_of_clock_faults(details: dict[str, Any], injection: Jump) -> None:
-    made = CLOCK.exact(details, VIEW)
-    assert made == injection
-    assert type(made) is type(injection)
+    created = CLOCK.exact(details, VIEW)
+    assert created == injection
+    assert type(created) is type(injection)
 
 
-def test_groups_are_cut_from_each_other_and_from_nobody_else() -> None:
+def test_only_links_between_groups_are_cut() -> None:
     cut = PARTITION.exact({"groups": [["n1"], ["n2", "n3"]]}, VIEW)
     assert cut.links == {Link("n1", "n2"), Link("n2", "n1"), Link("n1", "n3"), Link("n3", "n1")}
     assert cut.targets == ("n1", "n2", "n3")
@@ -114,13 +113,13 @@ def test_links_are_cut_one_way() -> None:
     ],
 )
 def test_shapes_of_packets_power_and_disk_faults(kind: FaultKind, details: dict[str, Any], injection: object) -> None:
-    made = kind.exact(details, VIEW)
-    assert made == injection
-    assert kind.exact(kind.details_of({"targets": made.targets, **made.describe()}), VIEW) == injection
+    created = kind.exact(details, VIEW)
+    assert created == injection
+    assert kind.exact(kind.details_of({"targets": created.targets, **created.describe()}), VIEW) == injection
 
 
 @pytest.mark.parametrize(
-    ("kind", "details", "sentence"),
+    ("kind", "details", "message"),
     [
         (PACKETS, {"links": [["n1", "n2"]]}, "takes 'loss', 'duplicate', 'corrupt', 'slow', 'delay_s', "),
         (PACKETS, {"links": [["n1", "n9"]], "loss": 0.1}, "there is no node 'n9'"),
@@ -164,17 +163,15 @@ def test_shapes_of_packets_power_and_disk_faults(kind: FaultKind, details: dict[
         (RESTART, {"nodes": ["n1"], "shape": "storm", "up_s": 1}, "'down_s' takes seconds, not None"),
     ],
 )
-def test_details_of_packets_power_and_disk_faults_that_make_no_sense(
-    kind: FaultKind, details: dict[str, Any], sentence: str
-) -> None:
+def test_invalid_details(kind: FaultKind, details: dict[str, Any], message: str) -> None:
     with pytest.raises(BadInput) as error:
         kind.exact(details, VIEW)
-    assert sentence in str(error.value)
+    assert message in str(error.value)
     assert not str(error.value).endswith(".")
 
 
 @pytest.mark.parametrize("kind", [KILL, PAUSE, RESTART, CPU, MEMORY, CLOCK, POWER, DISK], ids=lambda kind: kind.name)
-def test_nodes_that_are_held_are_no_targets(kind: FaultKind) -> None:
+def test_busy_nodes_are_not_targets(kind: FaultKind) -> None:
     details = {
         "nodes": ["n1", "n2"],
         **({"offset_s": 1} if kind is CLOCK else {}),
@@ -186,14 +183,14 @@ def test_nodes_that_are_held_are_no_targets(kind: FaultKind) -> None:
         kind.exact(details, ClusterView(FIVE, None, frozenset({"n2", "n3"})))
 
 
-def test_nodes_that_are_held_can_be_cut_off() -> None:
+def test_busy_nodes_can_be_partitioned() -> None:
     assert PARTITION.exact({"groups": [["n1"], ["n2"]]}, ClusterView(FIVE, None, frozenset({"n2"}))).targets == (
         "n1",
         "n2",
     )
 
 
-def test_it_hits_what_is_written() -> None:
+def test_exact_fault_hits_its_nodes() -> None:
     played = stage()
     killing = Begin("f1", "kill", exact={"nodes": ["n4", "n2"]})
     down: list[set[str]] = []
@@ -208,7 +205,7 @@ def test_it_hits_what_is_written() -> None:
     }
 
 
-def test_it_waits_for_a_node_that_is_held() -> None:
+def test_exact_fault_waits_for_a_busy_node() -> None:
     played = stage()
     lines = played.play(
         (1, Begin("f1", "kill", exact={"nodes": ["n1"]})),
@@ -219,8 +216,7 @@ def test_it_waits_for_a_node_that_is_held() -> None:
     assert lines == ["f1 begin ok", "f2 begin fail no-target", "f1 end ok", "f2.2 begin ok", "f2.2 end ok", "heal ok"]
 
 
-def test_it_never_becomes_something_else() -> None:
-    """However long it waits."""
+def test_exact_fault_never_switches_variants() -> None:
     played = stage()
     lines = played.play(
         (1, Begin("f1", "kill", exact={"nodes": ["n1"]})),
@@ -231,14 +227,14 @@ def test_it_never_becomes_something_else() -> None:
     assert lines == ["f1 begin ok", "f2 begin fail no-target", "f1 end ok", "heal ok"]
 
 
-def test_one_that_takes_no_effect_is_tried_again_as_it_is() -> None:
+def test_ineffective_exact_fault_is_retried_unchanged() -> None:
     played = stage(scripts={"pause": ["weak", "fine"]})
     lines = played.play((1, Begin("f1", "pause", exact={"nodes": ["n5"]})), (4, End("f1")))
     assert lines == ["f1 begin fail no-effect", "f1.2 begin ok", "f1.2 end ok", "heal ok"]
     assert {tuple(event.value["targets"]) for event in played.recorder.events if event.fault} == {("n5",)}
 
 
-def test_details_that_make_no_sense_are_recorded_and_passed_over() -> None:
+def test_invalid_details_are_recorded_and_skipped() -> None:
     played = stage()
     assert played.play((1, Begin("f1", "kill", exact={"nodes": ["n9"]}))) == ["command fail bad-command", "heal ok"]
     assert "there is no node 'n9'" in str(played.recorder.events[1].error)

@@ -1,8 +1,8 @@
-"""Power and disk faults on real nodes: what each did is shown by the node and its disk, the server does what
-docs/reference/faults.md says, and nothing is left of any.
+"""Power and disk faults on real nodes: their evidence, the server's reaction, and healing.
 
-On processes of this machine, since the same disk serves containers, where each question takes several times as long: a
-few are asked there too."""
+Most checks use local processes. Containers have the same FUSE disk but are several times slower, so only a few run
+there.
+"""
 
 from __future__ import annotations
 
@@ -31,10 +31,12 @@ from raftstorm.harness.run.config.backends import available_capabilities
 from raftstorm.harness.shell.disks import POWER_ON, request_disk
 from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
-from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, proven
+from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, verified
 
-WHY_NOT = faulty_disk.unavailable_reason()
-here = pytest.mark.skipif(WHY_NOT is not None, reason=f"no disks that can fail: {WHY_NOT}")
+UNAVAILABLE_REASON = faulty_disk.unavailable_reason()
+needs_faulty_disks = pytest.mark.skipif(
+    UNAVAILABLE_REASON is not None, reason=f"no disks that can fail: {UNAVAILABLE_REASON}"
+)
 
 CORRUPT, DISK_FAILED = "cannot start from corrupt data", "disk failure, exiting"
 THREE = NAMES[:3]
@@ -59,7 +61,7 @@ async def log_of(site: Site, name: str) -> str:
 
 
 OUTAGES = ("one", "followers", "all", "at-work-leader", "at-work-majority", "torn-leader", "torn-minority")
-"""Some of each shape. tests/end_to_end/conformance has all of them."""
+"""A sample of each shape. tests/end_to_end/conformance covers all variants."""
 
 
 @pytest.fixture(scope="module")
@@ -68,17 +70,17 @@ def on_site() -> Iterator[Callable[[Check], None]]:
         yield do
 
 
-@here
-def test_with_such_disks_a_place_can_do_all_that_it_claims(on_site: Callable[[Check], None]) -> None:
+@needs_faulty_disks
+def test_all_capabilities_work_with_faulty_disks(on_site: Callable[[Check], None]) -> None:
     on_site(offers(available_capabilities("local")))
 
 
-@here
-def test_a_node_with_such_a_disk_is_replaced(on_site: Callable[[Check], None]) -> None:
+@needs_faulty_disks
+def test_replacing_a_node_with_a_faulty_disk(on_site: Callable[[Check], None]) -> None:
     on_site(every_variant(VariantSubset(REPLACE, ("one",))))
 
 
-@here
+@needs_faulty_disks
 def test_power(on_site: Callable[[Check], None]) -> None:
     on_site(power)
 
@@ -96,29 +98,29 @@ async def power(site: Site) -> None:
                     assert begun.details[name]["lost_bytes"] > 0
                     assert begun.details[name]["kept_bytes"] > 0
         await site.verify()
-        # What a sync was to make durable is lost while that sync takes its time: not at every moment of its work.
+        # Data is lost only if the power fails during a sync.
         async with asyncio.timeout(120):
             for effects in cycle((1, 2, 3, 4)):
-                if await lost_at_work(site, effects) > 0:
+                if await unsynced_bytes_lost(site, effects) > 0:
                     break
     await site.verify()
     for name in site.names:
         assert "CRITICAL" not in await log_of(site, name)
 
 
-async def lost_at_work(site: Site, effects: int) -> int:
-    """How many bytes were not durable when the leader's machine lost power so far into its work, with a slow disk."""
+async def unsynced_bytes_lost(site: Site, effects: int) -> int:
+    """Cut the leader's power after some operations on a slow disk, and return the number of unsynced bytes lost."""
     first = await leader(site)
-    proven(await FaultyDisks((first,), "slow", 0.5).begin(FAULT, site.capabilities))
+    verified(await FaultyDisks((first,), "slow", 0.5).begin(FAULT, site.capabilities))
     outage = Outage((first,), after_effects=effects)
-    lost = proven(await outage.begin("f2", site.capabilities)).details[first]
+    lost = verified(await outage.begin("f2", site.capabilities)).details[first]
     assert lost["at_work"]
-    proven(await outage.end("f2", site.capabilities))
-    proven(await FaultyDisks((first,), "slow", 0.5).end(FAULT, site.capabilities))
+    verified(await outage.end("f2", site.capabilities))
+    verified(await FaultyDisks((first,), "slow", 0.5).end(FAULT, site.capabilities))
     return int(lost["lost_bytes"] + lost["kept_bytes"])
 
 
-@here
+@needs_faulty_disks
 def test_disks(on_site: Callable[[Check], None]) -> None:
     on_site(disks)
 
@@ -129,22 +131,22 @@ async def disks(site: Site) -> None:
         for failure in (DiskFailure.FULL, DiskFailure.WRITES, DiskFailure.SYNCS):
             await failing(site, failure)
         await unreadable(site)
-        for harm, file in product(Corruption, FileKind):
-            await harmed(site, harm, file)
+        for corruption, file in product(Corruption, FileKind):
+            await corrupted(site, corruption, file)
         await site.verify()
-    await the_disk_itself_is_gone(site)
+    await disk_process_dies(site)
 
 
 async def slow(site: Site) -> None:
     damage = FaultyDisks((await leader(site),), "slow", 0.4)
     [name] = damage.targets
-    begun = proven(await damage.begin(FAULT, site.capabilities)).details[name]
+    begun = verified(await damage.begin(FAULT, site.capabilities)).details[name]
     assert begun["probe"]["sync_s"] >= 0.3
     node = site.node(name)
     async with asyncio.timeout(30):
         while (await request_disk(node, {"do": "status"}))[0]["syncs"] < 2:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
-    ended = proven(await damage.end(FAULT, site.capabilities)).details[name]
+    ended = verified(await damage.end(FAULT, site.capabilities)).details[name]
     assert ended["slowest_sync_s"] >= 0.3, "the server's own"
     assert ended["probe"]["sync_s"] < begun["probe"]["sync_s"]
 
@@ -152,58 +154,58 @@ async def slow(site: Site) -> None:
 async def failing(site: Site, failure: DiskFailure) -> None:
     damage = FaultyDisks((await leader(site),), failure)
     [name] = damage.targets
-    begun = proven(await damage.begin(FAULT, site.capabilities)).details[name]
+    begun = verified(await damage.begin(FAULT, site.capabilities)).details[name]
     assert {"ENOSPC", "EIO"} & set(begun["probe"].values())
     await gone(site, name)
     assert DISK_FAILED in (await log_of(site, name)).splitlines()[-1]
-    ended = proven(await damage.end(FAULT, site.capabilities)).details[name]
+    ended = verified(await damage.end(FAULT, site.capabilities)).details[name]
     assert ended["pid"] != begun.get("pid")
     if failure is DiskFailure.SYNCS:
         assert ended["syncs_failed"] > 0
 
 
 async def unreadable(site: Site) -> None:
-    """Of two nodes at once."""
+    """Make the disks of two nodes unreadable."""
     damage = FaultyDisks(("n2", "n3"), DiskFailure.READS)
-    begun = proven(await damage.begin(FAULT, site.capabilities)).details
+    begun = verified(await damage.begin(FAULT, site.capabilities)).details
     assert begun.keys() == {"n2", "n3"}
-    for told in begun.values():
-        assert told["starts"] is False
-        assert "cannot use the data directory" in told["refuses"]
+    for result in begun.values():
+        assert result["starts"] is False
+        assert "cannot use the data directory" in result["refuses"]
     assert not (await site.capabilities.disks.verify_healed()).effective  # type: ignore[union-attr]
-    proven(await damage.end(FAULT, site.capabilities))
+    verified(await damage.end(FAULT, site.capabilities))
 
 
-async def harmed(site: Site, harm: Corruption, file: FileKind) -> None:
-    """A minority, so that the others go on writing."""
-    damage = FaultyDisks(("n3",), harm, file_kind=file)
-    begun = await begun_at_last(site, damage)
-    for name, told in begun.items():
-        assert told["starts"] is False, (told, await log_of(site, name))
-        place = re.search(
-            rf"{CORRUPT}: {site.node(name).layout.data}/{told['file']} is damaged at byte (\d+): ", told["refuses"]
+async def corrupted(site: Site, corruption: Corruption, file: FileKind) -> None:
+    """Corrupt a minority, so that the rest keep writing."""
+    damage = FaultyDisks(("n3",), corruption, file_kind=file)
+    begun = await begin_with_retries(site, damage)
+    for name, result in begun.items():
+        assert result["starts"] is False, (result, await log_of(site, name))
+        backend = re.search(
+            rf"{CORRUPT}: {site.node(name).layout.data}/{result['file']} is damaged at byte (\d+): ", result["refuses"]
         )
-        assert place is not None, told["refuses"]
-        assert int(place[1]) <= told.get("byte", told.get("size_bytes"))
-        assert told["file"].startswith({FileKind.LOG: "wal-", FileKind.SNAPSHOT: "snapshot"}[file])
-        assert told["refuses"] in (await log_of(site, name)).splitlines()
+        assert backend is not None, result["refuses"]
+        assert int(backend[1]) <= result.get("byte", result.get("size_bytes"))
+        assert result["file"].startswith({FileKind.LOG: "wal-", FileKind.SNAPSHOT: "snapshot"}[file])
+        assert result["refuses"] in (await log_of(site, name)).splitlines()
         assert await exit_code(site, name) == 65
-    ended = proven(await damage.end(FAULT, site.capabilities)).details
-    assert {name: told["repaired"] for name, told in ended.items()} == {
-        name: [told["file"]] for name, told in begun.items()
+    ended = verified(await damage.end(FAULT, site.capabilities)).details
+    assert {name: result["repaired"] for name, result in ended.items()} == {
+        name: [result["file"]] for name, result in begun.items()
     }
 
 
-async def begun_at_last(site: Site, damage: FaultyDisks) -> dict[str, Any]:
-    """As the nemesis does: just after a snapshot a log has a single segment, which cannot be made shorter."""
+async def begin_with_retries(site: Site, damage: FaultyDisks) -> dict[str, Any]:
+    """Retry like the nemesis, since right after a snapshot the log has no segment that can be truncated."""
     async with asyncio.timeout(60):
         while not (begun := await damage.begin(FAULT, site.capabilities)).effective:
-            proven(await damage.end(FAULT, site.capabilities))
+            verified(await damage.end(FAULT, site.capabilities))
     return begun.details
 
 
 async def exit_code(site: Site, name: str) -> int:
-    """Of a server that is started again as it is."""
+    """Restart a server unchanged and return its exit code."""
     node = site.node(name)
     command = [node.layout.python, "-m", "node_image.runtime", "--config", config_path(node)]
     return (await node.control.run(f"cd {node.layout.code} && {shlex.join(command)}", timeout_s=60)).exit_code
@@ -213,22 +215,22 @@ async def exit_code(site: Site, name: str) -> int:
 def test_in_containers(node_image: str) -> None:
     name = f"test-disks-{uuid4().hex[:8]}"
     with on_one(DockerCluster(name, THREE, image=node_image, faulty_disks=True), SMALL_FILES) as do:
-        do(a_few)
+        do(sample_checks)
 
 
-async def a_few(site: Site) -> None:
+async def sample_checks(site: Site) -> None:
     async with site.work():
         outage = POWER.plan("at-work-leader", site.view, Random(1))
         begun, _ = await site.begin_and_end(outage)
         assert begun.details[outage.targets[0]]["state"] == "gone"
         await failing(site, DiskFailure.SYNCS)
-        await harmed(site, Corruption.BIT_FLIP, FileKind.LOG)
+        await corrupted(site, Corruption.BIT_FLIP, FileKind.LOG)
         await site.verify()
-    await the_disk_itself_is_gone(site)
+    await disk_process_dies(site)
 
 
-async def the_disk_itself_is_gone(site: Site) -> None:
-    """That is trouble, and nothing that a server did. It is the last that is done there."""
+async def disk_process_dies(site: Site) -> None:
+    """A dead FUSE process is a harness error, not a finding. This check must come last."""
     data = site.node("n1").layout.data
     await site.shell("n1", f"kill -9 $(pgrep -f '[n]ode_image.disk.* {data} ')")
     assert site.capabilities.disks is not None
@@ -238,8 +240,8 @@ async def the_disk_itself_is_gone(site: Site) -> None:
             await doing
 
 
-@here
-def test_what_a_torn_sync_has_lost_comes_from_the_leader_again() -> None:
+@needs_faulty_disks
+def test_torn_entries_are_fetched_from_the_leader() -> None:
     with on_one_local({}, names=THREE) as do:
         do(torn_sync)
 
@@ -250,23 +252,22 @@ async def torn_sync(site: Site) -> None:
         outage = Outage((name,))
         cut = f"truncated the torn tail of wal-0000000001 at byte {left['size']}\n"
         assert cut not in await log_of(site, name)
-        proven(await outage.end(FAULT, site.capabilities))
+        verified(await outage.end(FAULT, site.capabilities))
         assert cut in await log_of(site, name)
         async with asyncio.timeout(30):
-            while not await has_what_the_leader_has(site, name, left["last"]):  # noqa: ASYNC110
+            while not await matches_leader(site, name, left["last"]):  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
     await site.verify()
 
 
-async def has_what_the_leader_has(site: Site, name: str, last: int) -> bool:
-    """The three entries after that one."""
+async def matches_leader(site: Site, name: str, last: int) -> bool:
+    """Compare the next three entries with the leader's."""
     own, others = [(await stored(site, node))["entries"][last : last + 3] for node in (name, await leader(site))]
     return len(own) == 3 and own == others
 
 
 async def torn_log(site: Site) -> tuple[str, dict[str, Any]]:
-    """A follower without power whose log ends within a record, and what is left of that log. (Some syncs are torn just
-    between two records.)"""
+    """Cut a follower's power until its log ends inside a record, and return the follower and its log."""
     async with asyncio.timeout(120):
         while True:
             name = min({*site.names} - {await leader(site)})
@@ -277,7 +278,7 @@ async def torn_log(site: Site) -> tuple[str, dict[str, Any]]:
                 left = await stored(site, name)
                 if left["torn"]:
                     return name, left
-            proven(await outage.end(FAULT, site.capabilities))
+            verified(await outage.end(FAULT, site.capabilities))
 
 
 STORED = """
@@ -292,8 +293,8 @@ print(json.dumps({"torn": bool(found.effects), "size": size, "last": len(entries
 
 
 async def stored(site: Site, name: str) -> dict[str, Any]:
-    """What the node would find if it started now: all entries, from the first one on."""
+    """Return the entries that the node would recover if it started now."""
     layout = site.node(name).layout
-    told = await site.shell(name, f"cd {layout.code} && {shlex.join([layout.python, '-c', STORED, layout.data])}")
-    found: dict[str, Any] = json.loads(told)
+    result = await site.shell(name, f"cd {layout.code} && {shlex.join([layout.python, '-c', STORED, layout.data])}")
+    found: dict[str, Any] = json.loads(result)
     return found

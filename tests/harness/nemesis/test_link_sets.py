@@ -1,4 +1,4 @@
-"""Which links each shape of partition cuts."""
+"""The links that each shape of partition cuts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftstorm.harness.node.capabilities import Link
 
 
 def cut_pairs(links: link_sets.Links) -> str:
-    """Two-way cuts as "ab ac", one-way cuts as "a>b"."""
+    """Format two-way cuts as "ab ac", and one-way cuts as "a>b"."""
     words = set()
     for source, target in links:
         if Link(target, source) in links:

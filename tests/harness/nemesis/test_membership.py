@@ -1,4 +1,4 @@
-"""Nodes that leave and come back, and leaders that hand over: what is planned, and what it does to the bundled node."""
+"""Planning membership faults, and their effect on the bundled node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ VIEW = ClusterView(NODES, leader="n2")
 
 
 @pytest.mark.parametrize("variant", sorted(FAULT.variants))
-def test_somebody_stays_and_a_leader_hands_over_to_somebody_else(variant: str) -> None:
+def test_one_member_stays_and_transfers_target_another_node(variant: str) -> None:
     for seed in range(50):
         injection = FAULT.plan(variant, VIEW, Random(seed))
         assert set(injection.targets) < set(NODES)
@@ -32,7 +32,7 @@ def test_somebody_stays_and_a_leader_hands_over_to_somebody_else(variant: str) -
             assert injection.targets == ("n2",)
 
 
-def test_where_servers_end_with_it_who_leaves_is_held() -> None:
+def test_removed_nodes_are_held_if_their_servers_exit() -> None:
     view = ClusterView(NODES, leader="n2", busy=frozenset({"n4"}), leavers_end=True)
     for seed in range(20):
         leaving = FAULT.plan("minority", view, Random(seed))
@@ -43,7 +43,7 @@ def test_where_servers_end_with_it_who_leaves_is_held() -> None:
         FAULT.exact({"nodes": ["n4"]}, view)
 
 
-def test_nobody_to_hand_over_and_nobody_to_stay() -> None:
+def test_no_target_without_a_leader_or_a_second_node() -> None:
     with pytest.raises(NoTarget):
         FAULT.plan("hand-over", ClusterView(NODES), Random(0))
     with pytest.raises(NoTarget, match="at least one node has to stay"):
@@ -62,7 +62,7 @@ def test_exact(details: Mapping[str, Any], planned: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("details", "sentence"),
+    ("details", "message"),
     [
         ({}, "either 'nodes', which leave, or 'to'"),
         ({"nodes": list(NODES)}, "at least one node has to stay"),
@@ -70,8 +70,8 @@ def test_exact(details: Mapping[str, Any], planned: Any) -> None:
         ({"node": ["n1"]}, "did you mean 'nodes'"),
     ],
 )
-def test_what_cannot_be(details: Mapping[str, Any], sentence: str) -> None:
-    with pytest.raises(BadInput, match=sentence):
+def test_invalid_details(details: Mapping[str, Any], message: str) -> None:
+    with pytest.raises(BadInput, match=message):
         FAULT.exact(details, VIEW)
 
 
@@ -83,7 +83,7 @@ class Scene:
         names = NODES[:3]
         configs = {name: NodeConfig(node=name, peers=frozenset(names)) for name in names}
         self.cluster = SimulatedCluster(self.world, configs)
-        self.able = capabilities(self.cluster)
+        self.capabilities = capabilities(self.cluster)
         self.cluster.start()
 
     async def settled(self) -> str:
@@ -100,12 +100,12 @@ class Scene:
         return set(leader.node.raft.configuration.voters)
 
 
-def test_a_leader_leaves_and_comes_back() -> None:
+def test_leader_is_removed_and_added_back() -> None:
     scene = Scene()
-    members = scene.able.membership
+    members = scene.capabilities.membership
     assert members is not None
 
-    async def story() -> list[Evidence]:
+    async def scenario() -> list[Evidence]:
         leader = await scene.settled()
         gone = await members.remove("f1", [leader])
         without = scene.voters()
@@ -115,15 +115,15 @@ def test_a_leader_leaves_and_comes_back() -> None:
         assert scene.voters() == set(NODES[:3])
         return [gone, unhealed, back, await members.verify_healed()]
 
-    assert [evidence.effective for evidence in scene.world.run(story())] == [True, False, True, True]
+    assert [evidence.effective for evidence in scene.world.run(scenario())] == [True, False, True, True]
 
 
-def test_who_was_taken_out_twice_is_back_after_both() -> None:
+def test_node_removed_twice_returns_after_both_faults_end() -> None:
     scene = Scene()
-    members = scene.able.membership
+    members = scene.capabilities.membership
     assert members is not None
 
-    async def story() -> None:
+    async def scenario() -> None:
         await scene.settled()
         await members.remove("f1", ["n1"])
         await members.remove("f2", ["n1", "n2"])
@@ -136,35 +136,35 @@ def test_who_was_taken_out_twice_is_back_after_both() -> None:
         assert not refused.effective
         assert scene.voters() == {"n1", "n2", "n3"}
 
-    scene.world.run(story())
+    scene.world.run(scenario())
 
 
-def test_a_leader_hands_over() -> None:
+def test_leadership_transfer() -> None:
     scene = Scene()
-    members = scene.able.membership
+    members = scene.capabilities.membership
     assert members is not None
 
-    async def story() -> None:
+    async def scenario() -> None:
         leader = await scene.settled()
         other = next(name for name in NODES[:3] if name != leader)
         assert (await members.transfer(other)).effective
         assert await scene.settled() == other
 
-    scene.world.run(story())
+    scene.world.run(scenario())
 
 
-def test_without_a_quorum_nothing_changes_and_that_is_said() -> None:
+def test_change_without_a_quorum_is_reported_as_ineffective() -> None:
     scene = Scene()
-    members = scene.able.membership
+    members = scene.capabilities.membership
     assert members is not None
 
-    async def story() -> Evidence:
+    async def scenario() -> Evidence:
         leader = await scene.settled()
         for machine in scene.cluster.machines.values():
             if machine.name != leader:
                 machine.kill()
         return await members.remove("f1", [leader])
 
-    evidence = scene.world.run(story())
+    evidence = scene.world.run(scenario())
     assert not evidence.effective
     assert evidence.reason is not None

@@ -1,4 +1,4 @@
-"""The nemesis in the virtual world, on a cluster that fails where the test says so."""
+"""The nemesis in virtual time, against a fake cluster with scripted failures."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ KINDS = load_kinds(["partition", "kill", "pause", "clock"])
 
 @dataclass
 class Stage:
-    """A nemesis on a fake cluster, fed with commands at their times (seconds)."""
+    """Runs a nemesis on a fake cluster, sending each command at its time in seconds."""
 
     world: VirtualWorld
     cluster: FakeCluster
@@ -43,7 +43,7 @@ class Stage:
     nemesis: Nemesis
 
     def play(self, *script: tuple[float, Command], heal_deadline_s: float = 5.0) -> list[str]:
-        """Plays the script, heals, and tells what was recorded."""
+        """Run the script, heal, and return the recorded events."""
         schedule = [ScheduledCommand(at_s, command) for at_s, command in script]
         self.world.run(self._play(schedule, heal_deadline_s))
         return self.recorder.lines
@@ -78,31 +78,31 @@ BEGIN = Begin("f1", "partition", "isolate-leader")
     ("scripts", "lines"),
     [
         ({}, ["f1 begin ok", "f1 end ok", "heal ok"]),
-        # No effect at first: undone, drawn again under an id of its own.
+        # The first attempt has no effect, so it is undone and retried under a new id.
         ({"cut": ["weak", "fine"]}, ["f1 begin fail no-effect", "f1.2 begin ok", "f1.2 end ok", "heal ok"]),
-        # Control breaks while it begins: it may be in force, so it is ended like any other.
+        # After a control error the fault may be active, so it is ended normally.
         ({"cut": ["lost"]}, ["f1 begin info control", "f1 end ok", "heal ok"]),
-        # Lifting fails at first, and is tried again.
+        # Healing fails at first and is retried.
         ({"heal": ["weak", "lost", "fine"]}, ["f1 begin ok", "f1 end ok", "heal ok"]),
-        # It takes so many attempts that only healing gets it lifted.
+        # Only the final healing has enough attempts.
         ({"heal": ["weak"] * 8 + ["fine"]}, ["f1 begin ok", "f1 end fail not-lifted", "f1 end ok", "heal ok"]),
-        # Undoing fails: it stays in force as far as anybody knows.
+        # Undoing fails, so the fault counts as active.
         (
             {"cut": ["weak"], "heal": ["weak"] * 8 + ["fine"]},
             ["f1 begin fail no-effect", "f1 end ok", "heal ok"],
         ),
-        # The nodes look whole only after a while.
+        # Verification succeeds only after a delay.
         ({"verify": ["weak", "lost", "fine"]}, ["f1 begin ok", "f1 end ok", "heal ok"]),
     ],
 )
-def test_the_life_of_a_partition(scripts: dict[str, list[str]], lines: list[str]) -> None:
+def test_partition_lifecycle(scripts: dict[str, list[str]], lines: list[str]) -> None:
     played = stage(scripts=scripts)
     assert played.play((1, BEGIN), (4, End("f1"))) == lines
-    assert played.cluster.whole
+    assert played.cluster.healthy
 
 
-def test_what_is_abandoned_neither_goes_on_nor_complains(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As where the history cannot be written any more. The world raises what nobody heard of."""
+def test_abandoned_faults_stop_without_errors(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This happens when the history can no longer be written. The world would raise any unretrieved error."""
     played = stage()
 
     def broken(**fields: object) -> None:
@@ -134,7 +134,7 @@ def test_what_is_abandoned_neither_goes_on_nor_complains(monkeypatch: pytest.Mon
         ({"verify": ["lost"]}, "n3: the connection is gone"),
     ],
 )
-def test_a_cluster_that_cannot_be_healed_says_why(scripts: dict[str, list[str]], reason: str) -> None:
+def test_failed_healing_reports_the_reason(scripts: dict[str, list[str]], reason: str) -> None:
     played = stage(scripts=scripts)
     with pytest.raises(HealFailed, match="could not be healed within 5 s") as caught:
         played.play((1, BEGIN), (2, End("f1")))
@@ -156,7 +156,7 @@ def test_without_a_leader_the_fault_waits_until_there_is_one() -> None:
 
 
 @pytest.mark.parametrize(("insist", "begun"), [(False, True), (True, False)])
-def test_a_fault_that_waits_too_long_takes_another_variant_unless_it_insists(insist: bool, begun: bool) -> None:
+def test_variant_changes_after_waiting_unless_insisted(insist: bool, begun: bool) -> None:
     played = stage(seed=1)
     played.cluster.leader = None
     lines = played.play((1, Begin("f1", "partition", "isolate-leader", insist=insist)), (9, End("f1")))
@@ -165,8 +165,7 @@ def test_a_fault_that_waits_too_long_takes_another_variant_unless_it_insists(ins
     assert all(event.value["variant"] != "isolate-leader" for event in played.recorder.events if event.fault == "f1.2")
 
 
-def test_a_kind_that_has_hit_nobody_yet_strikes_late_and_the_next_one_does_not() -> None:
-    """Without it the run would prove nothing about the kind."""
+def test_only_an_untested_kind_starts_late() -> None:
     everybody = Begin("p1", "pause", "all", insist=True)
     killing = Begin("k1", "kill", "one")
     played = stage()
@@ -186,13 +185,13 @@ def test_ending_a_fault_ends_the_attempts_to_begin_it() -> None:
     assert played.play((1, insisting), (1.7, End("f1"))) == ["f1 begin fail no-target", "heal ok"]
 
 
-def test_what_never_takes_effect_is_given_up() -> None:
+def test_ineffective_fault_is_abandoned() -> None:
     played = stage(scripts={"cut": ["weak"]})
     lines = played.play((1, BEGIN), (60, End("f1")))
     assert lines == [*(f"{fault} begin fail no-effect" for fault in ("f1", "f1.2", "f1.3", "f1.4", "f1.5")), "heal ok"]
 
 
-def test_killed_and_paused_nodes_are_left_alone_by_each_other() -> None:
+def test_kill_and_pause_never_share_a_node() -> None:
     played = stage()
     lines = played.play(
         (1, Begin("f1", "kill", "all")),
@@ -203,12 +202,12 @@ def test_killed_and_paused_nodes_are_left_alone_by_each_other() -> None:
         (5, Begin("f4", "kill", "leader")),
     )
     assert lines[:3] == ["f1 begin ok", "f2 begin fail no-target", "f1 end ok"]
-    assert played.cluster.whole
+    assert played.cluster.healthy
 
 
 @dataclass
 class Members:
-    """Everything goes well."""
+    """A membership capability that always succeeds."""
 
     leavers_end: bool
 
@@ -229,11 +228,11 @@ class Members:
     ("leavers_end", "killed"),
     [(False, ["f2 begin ok", "f1 end ok"]), (True, ["f2 begin fail no-target", "f1 end ok", "f2.2 begin ok"])],
 )
-def test_who_has_left_is_left_alone_if_its_server_ended_with_that(leavers_end: bool, killed: list[str]) -> None:
+def test_removed_node_is_not_targeted_if_its_server_exits(leavers_end: bool, killed: list[str]) -> None:
     played = stage()
-    kinds, able = load_kinds(["membership", "kill"]), played.cluster.capabilities
-    able = replace(able, membership=Members(leavers_end))
-    played.nemesis = Nemesis(played.world, kinds, able, played.recorder, played.cluster.statuses)
+    kinds, capabilities = load_kinds(["membership", "kill"]), played.cluster.capabilities
+    capabilities = replace(capabilities, membership=Members(leavers_end))
+    played.nemesis = Nemesis(played.world, kinds, capabilities, played.recorder, played.cluster.statuses)
     lines = played.play(
         (1.0, Begin("f1", "membership", exact={"nodes": ["n3"]})),
         (2.0, Begin("f2", "kill", exact={"nodes": ["n3"]})),
@@ -247,10 +246,10 @@ def test_two_faults_planned_at_one_instant_do_not_share_a_node() -> None:
     for seed in range(20):
         played = stage(seed)
         played.play((1, Begin("f1", "kill", "majority")), (1, Begin("f2", "pause", "majority")))
-        assert played.cluster.whole
+        assert played.cluster.healthy
 
 
-def test_a_slow_fault_keeps_no_other_waiting() -> None:
+def test_slow_fault_does_not_block_others() -> None:
     played = stage()
     slow = Begin("f1", "clock", "strobe-all")
     played.play((1, slow), (1, Begin("f2", "partition", "halves")), (2, End("f2")), (3, End("f1")))
@@ -260,14 +259,14 @@ def test_a_slow_fault_keeps_no_other_waiting() -> None:
     assert times["f2", EventType.OK, "end"] < times["f1", EventType.INVOKE, "end"]
 
 
-def test_strobes_and_drifts_go_on_until_they_are_ended() -> None:
+def test_strobes_and_drifts_continue_until_ended() -> None:
     played = stage()
     played.play((1, Begin("f1", "clock", "drift-one")), (3, End("f1")))
     assert played.cluster.calls.count("shift") >= 10
-    assert played.cluster.whole
+    assert played.cluster.healthy
 
 
-def test_control_lost_while_sustaining_is_recorded_and_ends_nothing_else() -> None:
+def test_control_error_while_sustaining_is_recorded() -> None:
     played = stage(scripts={"shift": ["fine", "fine", "lost", "fine"]})
     lines = played.play((1, Begin("f1", "clock", "strobe-one")), (5, End("f1")))
     assert lines == ["f1 begin ok", "f1 sustain info control", "f1 end ok", "heal ok"]
@@ -281,14 +280,14 @@ def test_control_lost_while_sustaining_is_recorded_and_ends_nothing_else() -> No
         (End("f9"), "no fault 'f9'"),
     ],
 )
-def test_senseless_commands_are_recorded_and_passed_over(command: Command, message: str) -> None:
+def test_invalid_commands_are_recorded_and_skipped(command: Command, message: str) -> None:
     played = stage()
     lines = played.play((1, command), (2, Begin("f2", "kill", "one")), (3, End("f2")))
     assert lines == ["command fail bad-command", "f2 begin ok", "f2 end ok", "heal ok"]
     assert message in str(played.recorder.events[1].error)
 
 
-def test_an_id_is_used_once() -> None:
+def test_fault_ids_must_be_unique() -> None:
     played = stage()
     lines = played.play((1, Begin("f1", "kill", "one")), (2, Begin("f1", "kill", "one")))
     assert lines[1] == "command fail bad-command"
@@ -302,7 +301,7 @@ def test_heal_all_as_a_command() -> None:
     assert lines.count("heal ok") == 2
 
 
-def test_a_kind_that_the_cluster_cannot_do() -> None:
+def test_unsupported_kind_is_rejected() -> None:
     world = VirtualWorld(0)
     cluster = FakeCluster(world)
     with pytest.raises(BadInput, match="cannot do kill faults: it offers no control over its processes"):
@@ -318,11 +317,11 @@ def test_the_leader_is_the_one_in_the_highest_term() -> None:
 
 @settings(max_examples=30)
 @given(st.integers(0, 2**32), st.sampled_from([0.5, 5.0, 20.0]))
-def test_any_schedule_is_carried_out_and_lifted(seed: int, interval_s: float) -> None:
+def test_any_schedule_is_executed_and_healed(seed: int, interval_s: float) -> None:
     played = stage(seed)
     schedule = generate_schedule(played.world.random("nemesis"), KINDS, time_limit_s=40, interval_s=interval_s)
     played.play(*((timed.at_s, timed.command) for timed in schedule))
-    assert played.cluster.whole
+    assert played.cluster.healthy
     for row in coverage(played.recorder.events, tuple(KINDS)):
         assert row["effective"] == row["lifted"] <= row["asked"]
 
@@ -338,7 +337,7 @@ def test_one_seed_gives_one_history() -> None:
     assert events(3) != events(4)
 
 
-def test_who_led_before_can_be_killed() -> None:
+def test_deposed_leader_can_be_killed() -> None:
     played = stage()
     after(played.world, 2, lambda: setattr(played.cluster, "leader", "n4"))
     played.play((1, BEGIN), (1.5, End("f1")), (3, Begin("f2", "kill", "deposed")), (4, End("f2")))

@@ -1,7 +1,8 @@
-"""Faults on real containers: each takes effect, is lifted, and leaves nothing, all proven by the nodes. Restarts, and
-many faults at once, are nothing that containers have ways of their own for: tests/end_to_end/conformance has them.
+"""Faults on real containers take effect and heal completely, as verified on the nodes.
 
-Bringing a cluster up costs more than most of what is tested: one is enough for all, and each leaves it as it was."""
+Starting a cluster costs more than most checks, so they share one and each leaves it unchanged. Backend-independent
+cases, such as restarts and overlapping faults, are in tests/end_to_end/conformance.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +22,11 @@ from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.node.capabilities import Evidence
 from tests.end_to_end.conformance.checks import off_by_s
-from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, proven
+from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, verified
 
 pytestmark = pytest.mark.docker
 FOUR = NAMES[:4]
-"""Fewer have no ring of majorities."""
+"""The smallest cluster that has a majorities ring."""
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +42,7 @@ def test_partitions(on_site: Callable[[Check], None]) -> None:
 async def partitions(site: Site) -> None:
     network = site.capabilities.network
     assert network is not None
-    # A rule that is not ours, and looks a little like ours.
+    # A foreign rule that resembles ours.
     foreign = "iptables -w 5 -N raftstorm_site && iptables -w 5 -I INPUT -s 192.0.2.1 -j DROP"
     await site.shell("n2", foreign)
     before = await site.shell("n2", "iptables -w 5 -S")
@@ -54,13 +55,13 @@ async def partitions(site: Site) -> None:
         await site.wait_leader()
 
     split, isolated = link_sets.components(FOUR[:2], FOUR[2:]), link_sets.components(FOUR[:1], FOUR[1:])
-    proven(await network.cut(FAULT, split))
-    proven(await network.cut("f1.2", isolated))
-    healed = proven(await network.heal(FAULT))
+    verified(await network.cut(FAULT, split))
+    verified(await network.cut("f1.2", isolated))
+    healed = verified(await network.heal(FAULT))
     assert "n2->n3" in healed.details["probes"]
     assert "n1->n3" not in healed.details["probes"], "the other fault still cuts it"
     assert not (await network.verify_healed()).effective
-    proven(await network.heal("f1.2"))
+    verified(await network.heal("f1.2"))
     assert await site.shell("n2", "iptables -w 5 -S") == before
     await site.verify()
 
@@ -85,17 +86,17 @@ async def processes_and_clocks(site: Site) -> None:
 
 
 async def clock_outlives_process(site: Site) -> None:
-    """A process that is killed comes back with the wrong clock, and one that is down can be set right."""
+    """A clock offset survives a restart, and can be healed while the server is down."""
     clock, killing = Jump(("n3",), 7.0), KILL.injection(("n3",))
-    proven(await clock.begin(FAULT, site.capabilities))
-    proven(await killing.begin("f2", site.capabilities))
-    proven(await killing.end("f2", site.capabilities))
+    verified(await clock.begin(FAULT, site.capabilities))
+    verified(await killing.begin("f2", site.capabilities))
+    verified(await killing.end("f2", site.capabilities))
     assert site.capabilities.clocks is not None
     assert off_by_s((await site.capabilities.clocks.verify_healed()).reason or "") == pytest.approx(7.0, abs=0.01)
-    proven(await killing.begin("f3", site.capabilities))
-    lifted = proven(await clock.end(FAULT, site.capabilities))
-    assert lifted.details["n3"]["process"] == "gone"
-    proven(await killing.end("f3", site.capabilities))
+    verified(await killing.begin("f3", site.capabilities))
+    healed = verified(await clock.end(FAULT, site.capabilities))
+    assert healed.details["n3"]["process"] == "gone"
+    verified(await killing.end("f3", site.capabilities))
 
 
 def test_membership(on_site: Callable[[Check], None]) -> None:
@@ -114,7 +115,7 @@ async def membership(site: Site) -> None:
 
 
 async def changed(site: Site, variant: str) -> tuple[Injection, Evidence, Evidence]:
-    """Anew, if somebody else has been elected while it was planned."""
+    """Plan and inject a membership fault, retrying if the leader changed in between."""
     while True:
         await site.wait_leader()
         planned = site.view
@@ -125,7 +126,7 @@ async def changed(site: Site, variant: str) -> tuple[Injection, Evidence, Eviden
             await site.world.sleep(1)
             await site.wait_leader()
         if begun.effective or site.view == planned:
-            return injection, proven(begun), proven(ended)
+            return injection, verified(begun), verified(ended)
 
 
 def test_limits(on_site: Callable[[Check], None]) -> None:
@@ -135,15 +136,15 @@ def test_limits(on_site: Callable[[Check], None]) -> None:
 async def limited(site: Site) -> None:
     limits = site.capabilities.limits
     assert limits is not None
-    starved = proven(await limits.limit_cpu(["n1", "n2"], 0.03))
+    starved = verified(await limits.limit_cpu(["n1", "n2"], 0.03))
     assert all(node["quota_us"] == 3000 and node["throttled"] > 0 for node in starved.details.values())
     assert "n1: it is still limited" in str((await limits.verify_healed()).reason)
-    proven(await limits.unlimit_cpu(["n1", "n2"]))
+    verified(await limits.unlimit_cpu(["n1", "n2"]))
     await site.verify()
 
-    ended = proven(await limits.limit_memory(["n3"]))
+    ended = verified(await limits.limit_memory(["n3"]))
     assert ended.details["n3"]["oom_kills"] >= 1
     assert "n3: it is still limited" in str((await limits.verify_healed()).reason)
-    back = proven(await limits.unlimit_memory(["n3"]))
+    back = verified(await limits.unlimit_memory(["n3"]))
     assert back.details["n3"]["pid"] != ended.details["n3"]["pid"]
     await site.verify()

@@ -1,4 +1,4 @@
-"""Hindered packets on real containers, seen in TCP traffic between two of them that is none of the harness's probes."""
+"""Packet faults between two containers, observed through independent TCP traffic instead of the harness's probes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from raftstorm.harness.world.real import RealWorld
 pytestmark = pytest.mark.docker
 
 SOURCE, TARGET = "n1", "n2"
-THERE = Link(SOURCE, TARGET)
+LINK = Link(SOURCE, TARGET)
 _PORT = 7077
 _SECONDS = 20.0
 _SINK = f"""
@@ -62,11 +62,11 @@ info = connection.getsockopt(socket.IPPROTO_TCP, 11, 232)
 word = lambda at: int.from_bytes(info[at : at + 4], "little")
 print(json.dumps({"trips": trips, "retransmitted": word(100), "seen_again": word(216) if len(info) > 219 else 0}))
 """
-"""From TCP_INFO: segments that were sent again, and duplicates that the other side told of (tcpi_dsack_dups)."""
+"""Reads retransmissions and reported duplicates (tcpi_dsack_dups) from TCP_INFO."""
 
 
 class Site:
-    """Two nodes, on which no server runs."""
+    """Two nodes without servers."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.nodes = {node.name: node for node in nodes}
@@ -91,24 +91,24 @@ async def _on_two_nodes(work: Callable[[Site], Awaitable[None]]) -> None:
         await cluster.down()
 
 
-def proven(evidence: Evidence) -> dict[str, Any]:
+def verified(evidence: Evidence) -> dict[str, Any]:
     assert evidence.effective, evidence.reason
     return evidence.details
 
 
 async def traffic(site: Site, chunks: int = 60, size: int = 4000) -> dict[str, Any]:
-    """What a TCP connection from SOURCE to TARGET goes through: each chunk is answered."""
+    """Send acknowledged chunks from SOURCE to TARGET, and return the connection's statistics."""
     host, _ = peer_host_and_port(site.nodes[TARGET])
     sink = asyncio.ensure_future(site.shell(TARGET, f"python3 -S -E -c '{_SINK}'"))
-    told = json.loads(await site.shell(SOURCE, f"python3 -S -E -c '{_SOURCE}' {host} {_PORT} {chunks} {size}"))
-    return {**told, **json.loads(await sink)}
+    result = json.loads(await site.shell(SOURCE, f"python3 -S -E -c '{_SOURCE}' {host} {_PORT} {chunks} {size}"))
+    return {**result, **json.loads(await sink)}
 
 
 def median(trips: list[float]) -> float:
     return sorted(trips)[len(trips) // 2]
 
 
-SIGNS: dict[str, tuple[Impairment, Callable[[dict[str, Any]], bool]]] = {
+SYMPTOMS: dict[str, tuple[Impairment, Callable[[dict[str, Any]], bool]]] = {
     "loss": (Impairment(loss=0.1), lambda seen: seen["retransmitted"] > 0),
     "corruption": (Impairment(corrupt=0.1), lambda seen: seen["retransmitted"] > 0),
     "duplicates": (Impairment(duplicate=0.9), lambda seen: seen["seen_again"] > 0),
@@ -125,71 +125,71 @@ SIGNS: dict[str, tuple[Impairment, Callable[[dict[str, Any]], bool]]] = {
 }
 
 
-def test_each_hindrance_is_seen_by_tcp_while_it_is_in_force() -> None:
-    on_two_nodes(hindrances)
+def test_tcp_observes_each_impairment() -> None:
+    on_two_nodes(impairments)
 
 
-async def hindrances(site: Site) -> None:
-    for name, (hindrance, sign) in SIGNS.items():
-        proven(await site.packets.impair(name, [THERE], hindrance))
+async def impairments(site: Site) -> None:
+    for name, (impairment, sign) in SYMPTOMS.items():
+        verified(await site.packets.impair(name, [LINK], impairment))
         seen = await traffic(site)
-        ended = proven(await site.packets.heal(name))
+        ended = verified(await site.packets.heal(name))
         assert sign(seen), (name, seen)
         assert ended["nodes"][TARGET]["packets"][SOURCE]["seen"] > 60
-        if hindrance.corrupt:
+        if impairment.corrupt:
             assert ended["nodes"][TARGET]["kernel"]["tcp_checksum_errors"] > 0
     async with asyncio.timeout(60):
-        while signs := shown(await traffic(site)):  # a busy machine delays some by itself
+        while signs := shown(await traffic(site)):  # a busy machine adds delays of its own
             print(signs)
 
 
 def shown(seen: dict[str, Any]) -> list[str]:
-    """Duplicates are what TCP makes by itself now and then."""
-    return [name for name, (_, sign) in SIGNS.items() if name != "duplicates" and sign(seen)]
+    """Check the symptoms, allowing for the occasional duplicate that TCP causes itself."""
+    return [name for name, (_, sign) in SYMPTOMS.items() if name != "duplicates" and sign(seen)]
 
 
-def test_what_is_clogged_comes_later_and_faults_are_lifted_one_by_one() -> None:
+def test_clogged_data_arrives_and_faults_heal_independently() -> None:
     on_two_nodes(one_by_one)
 
 
-def test_an_agent_that_was_killed_is_noticed() -> None:
+def test_killed_agent_is_detected() -> None:
     on_two_nodes(agent_killed)
 
 
 async def one_by_one(site: Site) -> None:
     await clogged(site)
-    await lifted_in_any_order(site)
-    proven(await site.packets.verify_healed())
+    await healed_in_any_order(site)
+    verified(await site.packets.verify_healed())
 
 
 async def clogged(site: Site) -> None:
-    """What is sent into a clogged link comes when it is free again."""
-    proven(await site.packets.impair("clog", [THERE], Impairment(clogged=True)))
+    """Data sent over a clogged link arrives after healing."""
+    verified(await site.packets.impair("clog", [LINK], Impairment(clogged=True)))
     sending = asyncio.ensure_future(traffic(site, chunks=3))
     await asyncio.sleep(1.5)
     assert not sending.done()
-    proven(await site.packets.heal("clog"))
+    verified(await site.packets.heal("clog"))
     seen = await sending
     assert seen["bytes"] == 12_000
 
 
 async def agent_killed(site: Site) -> None:
-    proven(await site.packets.impair("f1", [THERE], Impairment(delay_s=0.2)))
+    verified(await site.packets.impair("f1", [LINK], Impairment(delay_s=0.2)))
     pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz impair'")).split()[0]
     await site.shell(TARGET, f"kill -9 {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.01; done")
     assert min((await traffic(site, chunks=3))["trips"]) < 0.2, "the kernel lets packets pass"
     assert "the packet agent exited unexpectedly" in str((await site.packets.verify_active("f1")).reason)
-    proven(await site.packets.heal("f1"))
+    verified(await site.packets.heal("f1"))
 
 
-async def lifted_in_any_order(site: Site) -> None:
+async def healed_in_any_order(site: Site) -> None:
     faults = {"f1": Impairment(delay_s=0.05), "f2": Impairment(delay_s=0.1)}
     for order in permutations(faults):
-        for fault, hindrance in faults.items():
-            proven(await site.packets.impair(fault, [THERE], hindrance))
+        for fault, impairment in faults.items():
+            verified(await site.packets.impair(fault, [LINK], impairment))
         assert min((await traffic(site, chunks=5))["trips"]) >= 0.15
         first, last = order
-        proven(await site.packets.heal(first))
+        verified(await site.packets.heal(first))
         trip = min((await traffic(site, chunks=5))["trips"])
         assert faults[last].delay_s <= trip < 0.15
-        proven(await site.packets.heal(last))
+        verified(await site.packets.heal(last))

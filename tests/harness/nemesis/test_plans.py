@@ -1,4 +1,4 @@
-"""Whom each variant hits."""
+"""The targets and parameters that each variant chooses."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def views() -> st.SearchStrategy[ClusterView]:
 
 
 @given(views(), st.integers(), st.sampled_from([(kind, name) for kind in KINDS for name in kind.variants]))
-def test_plans_hit_nodes_that_can_be_hit(view: ClusterView, seed: int, what: tuple[FaultKind, str]) -> None:
+def test_plans_target_only_free_nodes(view: ClusterView, seed: int, what: tuple[FaultKind, str]) -> None:
     kind, variant = what
     try:
         injection = kind.plan(variant, view, Random(seed))
@@ -56,7 +56,7 @@ def test_plans_hit_nodes_that_can_be_hit(view: ClusterView, seed: int, what: tup
 
 
 @given(views(), st.integers())
-def test_the_same_seed_plans_the_same(view: ClusterView, seed: int) -> None:
+def test_plans_are_deterministic(view: ClusterView, seed: int) -> None:
     for kind in KINDS:
         for variant in kind.variants:
             assert plan_or_reason(kind, variant, view, seed) == plan_or_reason(kind, variant, view, seed)
@@ -101,11 +101,11 @@ def test_no_target(target: str, view: ClusterView, reason: str) -> None:
         choose_nodes(target, view, Random(0))
 
 
-def test_followers_are_all_but_the_leader_that_can_be_hit() -> None:
+def test_followers_are_the_free_nodes_except_the_leader() -> None:
     assert choose_nodes("followers", ClusterView(FIVE, "n2", frozenset({"n4"})), Random(0)) == ("n1", "n3", "n5")
 
 
-def test_all_takes_those_that_are_left() -> None:
+def test_all_targets_the_remaining_free_nodes() -> None:
     assert choose_nodes("all", ClusterView(FIVE, None, frozenset({"n1", "n4"})), Random(0)) == ("n2", "n3", "n5")
 
 
@@ -159,7 +159,7 @@ def test_shapes_of_clock_faults() -> None:
         assert abs(drift.seconds) <= 0.002
 
 
-def test_magnitudes_go_from_milliseconds_to_minutes() -> None:
+def test_offsets_range_from_milliseconds_to_minutes() -> None:
     drawn = sorted(random_offset_s(Random(seed)) for seed in range(500))
     assert 0.005 <= drawn[0] < 0.05
     assert 60 < drawn[-1] <= 120
@@ -167,26 +167,26 @@ def test_magnitudes_go_from_milliseconds_to_minutes() -> None:
 
 
 @given(st.dictionaries(st.text("abc", min_size=1), st.integers(1, 4), min_size=1), st.integers(1, 5), st.integers())
-def test_a_deck_deals_each_variant_as_often_as_its_weight(weights: dict[str, int], rounds: int, seed: int) -> None:
-    deck = WeightedShuffle({name: Variant(weight) for name, weight in weights.items()}, Random(seed))
-    dealt = Counter(deck.next() for _ in range(rounds * sum(weights.values())))
-    assert dealt == {name: rounds * weight for name, weight in weights.items()}
+def test_weighted_shuffle_follows_the_weights(weights: dict[str, int], rounds: int, seed: int) -> None:
+    shuffle = WeightedShuffle({name: Variant(weight) for name, weight in weights.items()}, Random(seed))
+    counts = Counter(shuffle.next() for _ in range(rounds * sum(weights.values())))
+    assert counts == {name: rounds * weight for name, weight in weights.items()}
 
 
-NOT_AIMED = {"partition", "packets", "reset", "trigger"}
-"""They hit links."""
-LEFT_OUT = {
+LINK_KINDS = {"partition", "packets", "reset", "trigger"}
+"""Kinds that target links instead of nodes."""
+OMITTED_TARGETS = {
     "membership": {"all"},
     "replace": {"followers", "majority", "all"},
     "power torn": {"followers", "majority", "all"},
     "disk bit-flip": {"followers", "majority", "all"},
     "disk truncate": {"followers", "majority", "all"},
 }
-"""Where a quorum has to be left, or somebody."""
+"""Targets that a fault omits because a quorum, or at least one member, must remain."""
 
 
-@pytest.mark.parametrize("name", sorted({*plugins.names("fault")} - NOT_AIMED))
-def test_every_kind_that_hits_nodes_can_be_aimed_at_the_same_targets(name: str) -> None:
+@pytest.mark.parametrize("name", sorted({*plugins.names("fault")} - LINK_KINDS))
+def test_node_faults_share_the_same_targets(name: str) -> None:
     kind: FaultKind = plugins.load("fault", name)
     aimed: dict[str, set[str]] = defaultdict(set)
     for variant in kind.variants:
@@ -195,11 +195,11 @@ def test_every_kind_that_hits_nodes_can_be_aimed_at_the_same_targets(name: str) 
             aimed[f"{name} {shape}".strip()].add(target)
     assert aimed
     for shape, targets in aimed.items():
-        assert targets == {*WEIGHTS} - LEFT_OUT.get(shape, set()), shape
+        assert targets == {*WEIGHTS} - OMITTED_TARGETS.get(shape, set()), shape
 
 
 @pytest.mark.parametrize("kind", [KILL, PAUSE, MEMORY, POWER, DISK], ids=lambda kind: kind.name)
-def test_variants_that_are_brief_take_the_quorum_away(kind: FaultKind) -> None:
+def test_brief_variants_cost_the_quorum(kind: FaultKind) -> None:
     brief = {name for name, variant in kind.variants.items() if variant.brief}
     assert brief == {
         name
@@ -210,25 +210,24 @@ def test_variants_that_are_brief_take_the_quorum_away(kind: FaultKind) -> None:
     }
 
 
-def test_storms_that_take_the_quorum_away_are_not_long() -> None:
+def test_storms_that_cost_the_quorum_are_not_long() -> None:
     long = {name for name, variant in RESTART.variants.items() if variant.long}
     assert long == {"storm-one", "storm-minority", "storm-leader", "storm-deposed", "rolling"}
 
 
-@pytest.mark.parametrize("place", ["everywhere", "node", "link"])
-def test_which_links_are_disturbed(place: str) -> None:
+@pytest.mark.parametrize("scope", ["everywhere", "node", "link"])
+def test_links_of_each_scope(scope: str) -> None:
     for shape in ("lossy", "duplicating", "reordering", "slow", "clogged"):
-        plans = [PACKETS.plan(f"{shape}-{place}", ClusterView(FIVE, "n2"), Random(seed)) for seed in range(60)]
+        plans = [PACKETS.plan(f"{shape}-{scope}", ClusterView(FIVE, "n2"), Random(seed)) for seed in range(60)]
         sizes = {len(plan.links) for plan in plans}
-        assert sizes == {{"everywhere": 20, "node": 8, "link": 1}[place]}
-        if place == "node":
+        assert sizes == {{"everywhere": 20, "node": 8, "link": 1}[scope]}
+        if scope == "node":
             centres = [{name for name in FIVE if all(name in link for link in plan.links)} for plan in plans]
             assert all(len(centre) == 1 for centre in centres)
             assert 20 < sum(centre == {"n2"} for centre in centres) < 50
 
 
-def test_some_nodes_are_disturbed_towards_some_others() -> None:
-    """Any group towards any other: of every size, one way and both ways."""
+def test_groups_have_every_size_and_direction() -> None:
     seen: set[tuple[int, int, bool]] = set()
     for seed in range(400):
         links = PACKETS.plan("lossy-groups", ClusterView(FIVE, "n2"), Random(seed)).links
@@ -246,14 +245,14 @@ def test_some_nodes_are_disturbed_towards_some_others() -> None:
     assert seen == {(*size, False) for size in sizes} | {(*sorted(size), True) for size in sizes}
 
 
-def test_two_nodes_are_groups_enough() -> None:
+def test_two_nodes_can_form_groups() -> None:
     assert {len(PACKETS.plan("lossy-groups", ClusterView(FIVE[:2]), Random(seed)).links) for seed in range(30)} == {
         1,
         2,
     }
 
 
-def test_how_links_are_disturbed() -> None:
+def test_impairment_of_each_shape() -> None:
     for seed in range(50):
 
         def drawn(shape: str, seed: int = seed) -> dict[str, object]:
@@ -272,11 +271,11 @@ def test_a_single_node_has_no_links() -> None:
         PACKETS.plan("lossy-node", ClusterView(("n1",)), Random(0))
 
 
-def test_only_a_quorum_s_links_that_are_all_clogged_are_brief() -> None:
+def test_only_clogging_everywhere_is_brief() -> None:
     assert {name for name, variant in PACKETS.variants.items() if variant.brief} == {"clogged-everywhere"}
 
 
-def test_power_fails_at_once_or_after_so_many_effects() -> None:
+def test_power_fails_immediately_or_after_some_effects() -> None:
     view = ClusterView(FIVE, "n2")
     counts = {POWER.plan("at-work-one", view, Random(seed)).after_effects for seed in range(400)}
     assert counts == set(range(MAX_EFFECTS + 1))
@@ -288,14 +287,14 @@ def test_power_fails_at_once_or_after_so_many_effects() -> None:
 
 
 @pytest.mark.parametrize("shape", ["bit-flip", "truncate"])
-def test_harm_is_done_to_a_minority(shape: str) -> None:
+def test_only_a_minority_is_corrupted(shape: str) -> None:
     sizes = {len(DISK.plan(f"{shape}-minority", ClusterView(FIVE, "n2"), Random(seed)).targets) for seed in range(50)}
     assert sizes == {1, 2}
     with pytest.raises(NoTarget, match="too few sound copies"):
         DISK.plan(f"{shape}-one", ClusterView(FIVE[:2]), Random(1))
 
 
-def test_disks_that_are_slow_and_full() -> None:
+def test_slow_and_full_disks() -> None:
     view = ClusterView(FIVE, "n2")
     slow = DISK.plan("slow-all", view, Random(1))
     assert 0.02 <= slow.sync_s <= 0.8

@@ -1,4 +1,4 @@
-"""Nodes that are lost and replaced: what is planned, and what it does to the bundled node."""
+"""Planning replacement faults, and their effect on the bundled node."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ VIEW = ClusterView(NODES, leader="n2")
 
 
 @pytest.mark.parametrize("variant", sorted(FAULT.variants))
-def test_most_stay(variant: str) -> None:
+def test_a_majority_remains(variant: str) -> None:
     for seed in range(50):
         targets = FAULT.plan(variant, VIEW, Random(seed)).targets
         assert 1 <= len(targets) <= 2
         assert variant != "leader" or targets == ("n2",)
 
 
-def test_where_most_cannot_stay() -> None:
+def test_no_target_if_no_majority_would_remain() -> None:
     with pytest.raises(NoTarget, match="too few nodes would be left"):
         FAULT.plan("one", ClusterView(("n1", "n2"), leader="n1"), Random(1))
     with pytest.raises(NoTarget):
@@ -43,23 +43,25 @@ def test_exact() -> None:
 
 
 @pytest.mark.parametrize(
-    ("details", "sentence"),
+    ("details", "message"),
     [
         ({"nodes": ["n1", "n2", "n3"]}, "fewer than half of all"),
         ({"nodes": ["n9"]}, "there is no node 'n9'"),
         ({"node": ["n1"]}, "did you mean 'nodes'"),
     ],
 )
-def test_what_cannot_be(details: Mapping[str, Any], sentence: str) -> None:
-    with pytest.raises(BadInput, match=sentence):
+def test_invalid_details(details: Mapping[str, Any], message: str) -> None:
+    with pytest.raises(BadInput, match=message):
         FAULT.exact(details, VIEW)
 
 
-def replacements(cluster: SimulatedCluster, able: Capabilities | None = None) -> Replacements:
-    able = able or capabilities(cluster)
-    assert able.processes is not None
-    assert able.membership is not None
-    return SimulatedSystem(cluster).replacements(cluster.world, cluster.nodes, able.processes, able.membership)
+def replacements(cluster: SimulatedCluster, supported: Capabilities | None = None) -> Replacements:
+    supported = supported or capabilities(cluster)
+    assert supported.processes is not None
+    assert supported.membership is not None
+    return SimulatedSystem(cluster).replacements(
+        cluster.world, cluster.nodes, supported.processes, supported.membership
+    )
 
 
 async def write(cluster: SimulatedCluster, count: int) -> None:
@@ -71,19 +73,19 @@ async def write(cluster: SimulatedCluster, count: int) -> None:
     session.close()
 
 
-def proven(evidence: Evidence) -> Evidence:
+def verified(evidence: Evidence) -> Evidence:
     assert evidence.effective, evidence.reason
     return evidence
 
 
 @pytest.mark.parametrize("who", ["a follower", "the leader"])
-def test_a_lost_node_comes_back_with_nothing_and_learns_everything(who: str) -> None:
+def test_empty_replacement_catches_up(who: str) -> None:
     cluster = started(5, snapshot_every_entries=20, trailing_entries=2)
     spares = replacements(cluster)
     run(cluster, write(cluster, 50))
     machine = follower(cluster) if who == "a follower" else lead(cluster)
 
-    lost = proven(run(cluster, spares.lose("f1", [machine.name])))
+    lost = verified(run(cluster, spares.lose("f1", [machine.name])))
     assert machine.node is None
     assert machine.disk.read() == {}
     assert machine.name not in lost.details["members"]
@@ -92,11 +94,11 @@ def test_a_lost_node_comes_back_with_nothing_and_learns_everything(who: str) -> 
     term = lead(cluster).node.raft.term  # type: ignore[union-attr]
     run(cluster, write(cluster, 50))
 
-    back = proven(run(cluster, spares.replace("f1", [machine.name])))
+    back = verified(run(cluster, spares.replace("f1", [machine.name])))
     assert back.details["members"] == list(NODES)
     assert lead(cluster).node.raft.term > term  # type: ignore[union-attr]
-    proven(run(cluster, spares.replace("f1", [machine.name])))
-    proven(run(cluster, spares.verify_healed()))
+    verified(run(cluster, spares.replace("f1", [machine.name])))
+    verified(run(cluster, spares.verify_healed()))
     pass_time(cluster, 1)
     assert machine.node is not None
     assert machine.node.raft.configuration.has_voter(machine.name)
@@ -104,8 +106,8 @@ def test_a_lost_node_comes_back_with_nothing_and_learns_everything(who: str) -> 
     assert cluster.safety.violation is None
 
 
-def test_where_it_cannot_be_taken_out_its_data_stay() -> None:
-    """Without a quorum nobody can say that it is not needed."""
+def test_data_is_kept_if_the_removal_fails() -> None:
+    """Without a quorum, the removal cannot be committed."""
     cluster = started(5)
     spares = replacements(cluster)
     name, *others = [machine.name for machine in cluster.running if machine is not cluster.leader]
@@ -117,22 +119,22 @@ def test_where_it_cannot_be_taken_out_its_data_stay() -> None:
     assert cluster.machines[name].disk.read() != {}
     for other in others[:2]:
         cluster.machines[other].start()
-    proven(run(cluster, spares.replace("f1", [name])))
+    verified(run(cluster, spares.replace("f1", [name])))
     pass_time(cluster, 2)
     assert lead(cluster).node.raft.configuration.voters == set(NODES)  # type: ignore[union-attr]
     assert cluster.safety.violation is None
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_all_are_replaced_one_after_another_while_somebody_writes(seed: int) -> None:
-    """In the end no disk has anything that it had at the beginning, and nothing that was committed is lost."""
+def test_replacing_every_node_under_load(seed: int) -> None:
+    """No committed write is lost, although every disk is wiped."""
     cluster = started(5, seed=seed, snapshot_every_entries=20, trailing_entries=2)
     spares = replacements(cluster)
     for name in Random(seed).sample(NODES, len(NODES)):
         run(cluster, write(cluster, 15))
-        proven(run(cluster, spares.lose(name, [name])))
+        verified(run(cluster, spares.lose(name, [name])))
         run(cluster, write(cluster, 15))
-        proven(run(cluster, spares.replace(name, [name])))
+        verified(run(cluster, spares.replace(name, [name])))
     pass_time(cluster, 1)
     assert {machine.node.replica.applied_hash for machine in cluster.running if machine.node is not None} == {
         lead(cluster).node.replica.applied_hash  # type: ignore[union-attr]
@@ -141,18 +143,18 @@ def test_all_are_replaced_one_after_another_while_somebody_writes(seed: int) -> 
     assert cluster.safety.violation is None
 
 
-def test_a_node_is_not_wiped_while_somebody_still_takes_it_for_a_member() -> None:
-    """Two have missed that the others left, and would elect one of them with the vote of an empty node."""
+def test_node_is_not_wiped_until_all_know_of_its_removal() -> None:
+    """Two nodes missed the removal, and could elect a leader with the empty node's vote."""
     cluster = started(5)
-    able = capabilities(cluster)
-    spares = replacements(cluster, able)
-    assert able.network is not None
-    assert able.membership is not None
+    supported = capabilities(cluster)
+    spares = replacements(cluster, supported)
+    assert supported.network is not None
+    assert supported.membership is not None
     leader, holder, *_ = near = [lead(cluster).name, *[n for n in cluster.names if n != lead(cluster).name][:2]]
     far = [name for name in cluster.names if name not in near]
-    run(cluster, able.network.cut("f1", components(near, far)))
-    proven(run(cluster, able.membership.remove("f2", [name for name in cluster.names if name != leader])))
-    run(cluster, able.network.heal("f1"))
+    run(cluster, supported.network.cut("f1", components(near, far)))
+    verified(run(cluster, supported.membership.remove("f2", [name for name in cluster.names if name != leader])))
+    run(cluster, supported.network.heal("f1"))
     pass_time(cluster, 1)
     lost = run(cluster, spares.lose("f3", [holder]))
     assert not lost.effective
@@ -162,10 +164,10 @@ def test_a_node_is_not_wiped_while_somebody_still_takes_it_for_a_member() -> Non
     assert cluster.safety.violation is None
 
 
-def test_all_together_are_a_minority() -> None:
+def test_concurrent_losses_must_be_a_minority() -> None:
     cluster = started(5)
     spares = replacements(cluster)
     names = [machine.name for machine in cluster.running if machine is not cluster.leader]
-    proven(run(cluster, spares.lose("f1", names[:2])))
+    verified(run(cluster, spares.lose("f1", names[:2])))
     assert "are not a minority" in (run(cluster, spares.lose("f2", names[2:3])).reason or "")
     assert cluster.machines[names[2]].node is not None

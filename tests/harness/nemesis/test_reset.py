@@ -1,5 +1,4 @@
-"""Connections that are reset: what is planned. What it does to nodes, tests/end_to_end/conformance asks of each
-place."""
+"""Planning connection resets. tests/end_to_end/conformance tests their effect on nodes."""
 
 from __future__ import annotations
 
@@ -17,11 +16,11 @@ from raftstorm.harness.node.capabilities import Link
 NODES = ("n1", "n2", "n3")
 VIEW = ClusterView(NODES, leader="n2")
 LINKS = {"everywhere": {6}, "node": {4}, "link": {1}, "groups": {2, 4}}
-"""How many, of three nodes."""
+"""The possible numbers of links among three nodes."""
 
 
 @pytest.mark.parametrize("variant", sorted(FAULT.variants))
-def test_where_and_how_often(variant: str) -> None:
+def test_links_and_interval(variant: str) -> None:
     planned = [FAULT.plan(variant, VIEW, Random(seed)) for seed in range(30)]
     assert {len(injection.links) for injection in planned} == LINKS[variant]
     for injection in planned:
@@ -42,13 +41,13 @@ def test_exact() -> None:
 
 
 @pytest.mark.parametrize(
-    ("details", "sentence"),
+    ("details", "message"),
     [
         ({"links": [["n1", "n2"]], "every_s": 0}, "every_s"),
         ({"links": [["n1", "n9"]], "every_s": 1}, "n9"),
         ({"link": [["n1", "n2"]], "every_s": 1}, "did you mean 'links'"),
     ],
 )
-def test_what_cannot_be(details: Mapping[str, Any], sentence: str) -> None:
-    with pytest.raises(BadInput, match=sentence):
+def test_invalid_details(details: Mapping[str, Any], message: str) -> None:
+    with pytest.raises(BadInput, match=message):
         FAULT.exact(details, VIEW)

@@ -1,4 +1,4 @@
-"""Storms and rolling restarts in the virtual world: who goes down, when, and what is told of it in the end."""
+"""Storms and rolling restarts in virtual time: the order and timing of kills, and their evidence."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ def stage(scripts: dict[str, list[str]] | None = None) -> Stage:
 
 
 def kills(played: Stage, fault: str) -> list[dict[str, Any]]:
-    """What the end of a fault tells."""
+    """Return the kills listed in a fault's end event."""
     (end,) = [e for e in played.recorder.events if e.fault == fault and e.value["action"] == "end" and e.evidence]
     listed: list[dict[str, Any]] = end.evidence["kills"]
     return listed
 
 
-def test_a_storm_kills_the_same_nodes_again_and_again() -> None:
+def test_storm_kills_the_same_nodes_repeatedly() -> None:
     played = stage()
     storm = {"nodes": ["n2", "n4"], "shape": "storm", "up_s": 0.2, "down_s": 0.1}
     lines = played.play((1, Begin("f1", "restart", exact=storm)), (5, End("f1")))
     assert lines == ["f1 begin ok", "f1 end ok", "heal ok"]
-    told = kills(played, "f1")
-    assert told == [{"nodes": ["n2", "n4"]}] * len(told)
-    # 0.3 s, and two calls of a hundredth each.
-    assert len(told) in (12, 13, 14)
-    assert played.cluster.calls.count("kill") == len(told)
-    assert played.cluster.whole
+    result = kills(played, "f1")
+    assert result == [{"nodes": ["n2", "n4"]}] * len(result)
+    # 0.3 s, plus two calls of 0.01 s each.
+    assert len(result) in (12, 13, 14)
+    assert played.cluster.calls.count("kill") == len(result)
+    assert played.cluster.healthy
 
 
 def test_a_rolling_restart_takes_one_node_after_another() -> None:
@@ -48,30 +48,30 @@ def test_a_rolling_restart_takes_one_node_after_another() -> None:
     assert [call for call in played.cluster.calls if call in ("kill", "restart")][:10] == ["kill", "restart"] * 5
 
 
-def test_a_rolling_restart_that_is_ended_in_the_middle_leaves_nobody_down() -> None:
+def test_interrupted_rolling_restart_leaves_no_node_down() -> None:
     played = stage()
     order = ["n3", "n1", "n5", "n2", "n4"]
     lines = played.play((1, Begin("f1", "restart", exact={"nodes": order, "shape": "rolling"})), (1.05, End("f1")))
     assert lines == ["f1 begin ok", "f1 end ok", "heal ok"]
     assert 1 < len(kills(played, "f1")) < 5
-    assert played.cluster.whole
+    assert played.cluster.healthy
 
 
-def test_it_goes_no_further_than_a_node_that_does_not_come_back() -> None:
+def test_rolling_restart_stops_at_a_node_that_stays_down() -> None:
     played = stage(scripts={"restart": ["fine", "weak", "fine"]})
     order = ["n3", "n1", "n5"]
     lines = played.play((1, Begin("f1", "restart", exact={"nodes": order, "shape": "rolling"})), (3, End("f1")))
     assert lines == ["f1 begin ok", "f1 end ok", "heal ok"]
     assert kills(played, "f1") == [{"nodes": ["n3"]}, {"nodes": ["n1"]}]
-    assert played.cluster.whole
+    assert played.cluster.healthy
 
 
-def test_a_kill_in_a_storm_that_takes_no_effect_is_told() -> None:
+def test_ineffective_kill_in_a_storm_is_reported() -> None:
     played = stage(scripts={"kill": ["fine", "weak", "fine"]})
     storm = {"nodes": ["n2"], "shape": "storm", "up_s": 0.5, "down_s": 0.1}
     played.play((1, Begin("f1", "restart", exact=storm)), (3, End("f1")))
     assert kills(played, "f1")[1] == {"nodes": ["n2"], "trouble": "n3: no kill"}
-    assert played.cluster.whole
+    assert played.cluster.healthy
 
 
 def test_nodes_in_a_storm_are_hit_by_no_other_fault() -> None:

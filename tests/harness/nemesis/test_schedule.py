@@ -1,4 +1,4 @@
-"""Schedules: quiet at both ends, everything ended, every kind there, leaders hit often enough."""
+"""Random schedules: quiet periods, coverage of every kind, coincidences and load shaping."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ def test_every_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, 
 
 
 @given(st.integers())
-def test_the_seed_decides(seed: int) -> None:
+def test_schedules_are_deterministic(seed: int) -> None:
     assert generate_schedule(Random(seed), ALL, time_limit_s=60) == generate_schedule(
         Random(seed), ALL, time_limit_s=60
     )
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_three_minutes_have_what_the_known_bugs_need(seed: int) -> None:
+def test_three_minutes_contain_the_situations_of_known_bugs(seed: int) -> None:
     schedule = generate_schedule(Random(seed), ALL, time_limit_s=180)
     begun = begins(schedule)
     counts = Counter((command.kind, command.variant) for _, command in begun.values())
@@ -84,14 +84,14 @@ def test_three_minutes_have_what_the_known_bugs_need(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_with_clocks_alone_most_isolated_leaders_are_turned_back(seed: int) -> None:
+def test_most_isolated_leaders_get_a_backward_clock_jump(seed: int) -> None:
     kinds = {name: ALL[name] for name in ("partition", "clock")}
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=180)
     assert accompanied(schedule, "jump-back-leader", "strobe-leader") >= 6
 
 
 def accompanied(schedule: list[ScheduledCommand], *variants: str) -> int:
-    """How many partitions that isolate the leader have one of these beside their beginning."""
+    """Count the leader isolations that start close to one of these faults."""
     begun = begins(schedule).values()
     cuts = [at_s for at_s, command in begun if command.variant == "isolate-leader"]
     others = [at_s for at_s, command in begun if command.variant in variants and command.kind in ("clock", "pause")]
@@ -113,8 +113,8 @@ def test_an_isolated_leader_that_is_paused_wakes_up_isolated() -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_what_is_moved_is_of_a_variant_that_there_is(seed: int) -> None:
-    """Others would be refused, and a swarm leaves many out."""
+def test_companions_use_only_available_variants(seed: int) -> None:
+    """A swarm run omits many variants, and the nemesis would reject those."""
     kinds = load_kinds(["partition", "clock", "kill", "membership", "packets", "pause", "restart"])
     some = some_kinds(Random(seed), kinds)
     for timed in generate_schedule(Random(seed), some, time_limit_s=60, interval_s=1):
@@ -122,7 +122,7 @@ def test_what_is_moved_is_of_a_variant_that_there_is(seed: int) -> None:
 
 
 def test_nodes_are_killed_just_after_partitions() -> None:
-    """Without coincidences, one in ten would come then."""
+    """Without coincidences, only one kill in ten would."""
     near = total = 0
     for seed in SEEDS:
         begun = begins(
@@ -135,7 +135,7 @@ def test_nodes_are_killed_just_after_partitions() -> None:
     assert 0.45 < near / total < 0.75
 
 
-def test_clients_do_as_usual_after_each_calm() -> None:
+def test_load_returns_to_normal_after_each_lull() -> None:
     for seed in SEEDS:
         schedule = generate_schedule(Random(seed), ALL, time_limit_s=60, load=60.0)
         loads = [(timed.at_s, timed.command.per_second) for timed in schedule if isinstance(timed.command, Load)]
@@ -145,7 +145,7 @@ def test_clients_do_as_usual_after_each_calm() -> None:
     assert not any(isinstance(timed.command, Load) for timed in generate_schedule(Random(1), ALL, time_limit_s=60))
 
 
-def test_a_calm_is_kept_whole_where_another_schedule_goes_on() -> None:
+def test_splicing_keeps_lulls_whole() -> None:
     first, second = (generate_schedule(Random(seed), ALL, time_limit_s=60, load=60.0) for seed in (1, 2))
     for at_s in range(60):
         loads = [timed for timed in splice_schedules(first, second, at_s, "-1") if isinstance(timed.command, Load)]
@@ -167,7 +167,7 @@ def test_faults_of_different_kinds_overlap() -> None:
     assert len([pair for pair in overlaps if len(pair) == 2]) == 6
 
 
-def test_without_partitions_the_clock_keeps_to_its_own_track() -> None:
+def test_clock_faults_are_not_moved_without_partitions() -> None:
     schedule = generate_schedule(Random(1), {"clock": CLOCK}, time_limit_s=60)
     assert len(begins(schedule)) >= 8
 
@@ -183,13 +183,13 @@ def test_without_partitions_the_clock_keeps_to_its_own_track() -> None:
         (Begin("f1", "zzz"), "There is no fault named 'zzz': there are: partition, kill, pause, clock."),
     ],
 )
-def test_commands_that_ask_for_what_is_not_there(command: Begin, message: str) -> None:
+def test_unknown_kinds_and_variants_are_rejected(command: Begin, message: str) -> None:
     with pytest.raises(BadInput) as caught:
         check_command(command, ALL)
     assert str(caught.value) == message
 
 
-def test_unknown_kinds_are_told_with_the_nearest_name() -> None:
+def test_unknown_kind_suggests_the_closest_name() -> None:
     with pytest.raises(BadInput, match="did you mean 'clock'"):
         load_kinds(["partition", "clok"])
 
@@ -208,19 +208,18 @@ def test_every_swizzled_schedule(seed: int, kinds: dict[str, FaultKind], limit_s
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_groups_of_a_swizzled_schedule_are_lifted_in_another_order(seed: int) -> None:
-    """Those that were in force together."""
+def test_swizzled_groups_end_in_a_different_order(seed: int) -> None:
     schedule = generate_schedule(Random(seed), {"partition": PARTITION}, time_limit_s=60, shape=SWIZZLED)
     groups: list[tuple[list[str], list[str]]] = []
-    in_force: set[str] = set()
+    active_counts: set[str] = set()
     for command in (timed.command for timed in schedule):
         if isinstance(command, Begin):
-            if not in_force:
+            if not active_counts:
                 groups.append(([], []))
-            in_force.add(command.fault)
+            active_counts.add(command.fault)
             groups[-1][0].append(command.fault)
         elif isinstance(command, End):
-            in_force.remove(command.fault)
+            active_counts.remove(command.fault)
             groups[-1][1].append(command.fault)
     assert len(groups) > 3
     for begun, ended in groups:
@@ -230,34 +229,34 @@ def test_groups_of_a_swizzled_schedule_are_lifted_in_another_order(seed: int) ->
 
 
 @pytest.mark.parametrize(("name", "variant"), [("membership", "minority"), ("packets", "lossy-groups")])
-def test_a_kind_that_cannot_hit_a_single_node_comes_all_the_same(name: str, variant: str) -> None:
+def test_swizzled_schedule_includes_kinds_without_single_targets(name: str, variant: str) -> None:
     only = VariantSubset(load_kinds([name])[name], (variant,))
     schedule = generate_schedule(Random(1), {name: only}, time_limit_s=60, shape=SWIZZLED)
     assert {command.variant for _, command in begins(schedule).values()} == {variant}
 
 
-def test_links_between_groups_are_disturbed_wherever_links_are_and_are_not_swizzled() -> None:
-    for place, shapes in ({"docker": {}} | LIMITED_VARIANTS).items():
+def test_group_variants_exist_for_all_link_faults_and_are_not_swizzled() -> None:
+    for index, shapes in ({"docker": {}} | LIMITED_VARIANTS).items():
         kinds = restrict_variants(load_kinds(["packets"]), shapes)
         groups = {name for name in kinds["packets"].variants if name.endswith("-groups")}
-        assert len(groups) == len(kinds["packets"].variants) / 4, place
+        assert len(groups) == len(kinds["packets"].variants) / 4, index
         for shape in SHAPES:
             schedule = generate_schedule(Random(1), kinds, time_limit_s=600, shape=shape)
             drawn = {command.variant for _, command in begins(schedule).values()}
             assert drawn & groups == (set() if shape == SWIZZLED else groups)
 
 
-def test_many_kinds_come_less_often_each() -> None:
+def test_more_kinds_make_each_rarer() -> None:
     assert [rarity_of(kinds) for kinds in (1, 4, 6, 12)] == [1.0, 1.0, 1.5, 3.0]
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_however_many_kinds_there_are_no_more_faults_are_in_force_at_a_time(shape: str) -> None:
-    """Twelve kinds once held every node nearly all the time, and the cluster stood still."""
+def test_more_kinds_do_not_add_concurrent_faults(shape: str) -> None:
+    """Otherwise twelve kinds would hold every node nearly all the time."""
     few, many = ALL, load_kinds(plugins.names("fault"))
     at_a_time = [
         mean(
-            in_force(
+            active_counts(
                 generate_schedule(Random(seed), kinds, time_limit_s=300, rarity=rarity_of(len(kinds)), shape=shape)
             )
         )
@@ -267,8 +266,8 @@ def test_however_many_kinds_there_are_no_more_faults_are_in_force_at_a_time(shap
     assert mean(at_a_time[10:]) < 1.3 * mean(at_a_time[:10])
 
 
-def in_force(schedule: list[ScheduledCommand]) -> list[int]:
-    """How many faults are, at every half second."""
+def active_counts(schedule: list[ScheduledCommand]) -> list[int]:
+    """Return the number of active faults at every half second."""
     begun, ended = begins(schedule), ends(schedule)
     starts, stops = sorted(at_s for at_s, _ in begun.values()), sorted(ended[fault] for fault in begun)
     return [bisect_right(starts, half / 2) - bisect_right(stops, half / 2) for half in range(10, 590)]

@@ -1,4 +1,4 @@
-"""Faults made of shell commands, on processes of this machine: the example of docs/guides/adding-a-fault.md."""
+"""Shell faults on local processes, including the example in docs/guides/adding-a-fault.md."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from raftstorm.harness.nemesis.shell_fault import ShellFault
 from raftstorm.harness.run.config.selection import resolve_faults
 from tests.command import command
 from tests.end_to_end.conformance.checks import every_variant
-from tests.end_to_end.conformance.sites import FAULT, Check, Site, denied, on_one_local, proven
+from tests.end_to_end.conformance.sites import FAULT, Check, Site, failure_reason, on_one_local, verified
 from tests.plugin import install_from
 
 VIEW = ClusterView(("n1", "n2", "n3"), "n2")
@@ -45,7 +45,7 @@ def on_site() -> Iterator[Callable[[Check], None]]:
 
 
 class Marked(ShellFault):
-    """Leaves a file, of which the server knows nothing."""
+    """Creates a marker file that the server ignores."""
 
     name = "marked"
     begins = 'echo "$NODE $PID" > "$LOGS/mark"; cat "$LOGS/mark"'
@@ -71,16 +71,14 @@ class Brief(ShellFault):
 
 
 @on_two_processors
-def test_the_example_hits_servers_and_lets_them_go(one_processor: FaultKind, on_site: Callable[[Check], None]) -> None:
-    """As the kernel tells it."""
-
+def test_example_pins_and_unpins_servers(one_processor: FaultKind, on_site: Callable[[Check], None]) -> None:
     async def check(site: Site) -> None:
         pids = {node.name: await site.system.pid(node) or 0 for node in site.nodes}
         free = os.sched_getaffinity(pids["n1"])
         injection = one_processor.exact({"nodes": ["n1", "n2"]}, site.view)
-        proven(await injection.begin(FAULT, site.capabilities))
+        verified(await injection.begin(FAULT, site.capabilities))
         assert [os.sched_getaffinity(pids[name]) for name in ("n1", "n2", "n3")] == [{0}, {0}, free]
-        proven(await injection.end(FAULT, site.capabilities))
+        verified(await injection.end(FAULT, site.capabilities))
         assert {frozenset(os.sched_getaffinity(pid)) for pid in pids.values()} == {frozenset(free)}
         await every_variant(one_processor)(site)
 
@@ -89,11 +87,11 @@ def test_the_example_hits_servers_and_lets_them_go(one_processor: FaultKind, on_
 
 @on_two_processors
 @pytest.mark.usefixtures("one_processor")
-def test_a_whole_run_has_the_example(
+def test_example_works_in_a_complete_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    asked = [
+    requested = [
         "--nemesis",
         "one-processor",
         "--nemesis-interval",
@@ -105,37 +103,37 @@ def test_a_whole_run_has_the_example(
         "--seed",
         "1",
     ]
-    code = command("run", "--cluster", "local", "--workload", "register", "--rate", "60", "--json", *asked)
-    told = capsys.readouterr()
-    assert code in (0, 2), told.err  # a busy machine may have time for too few operations
-    judged = {each["checker"]: each for each in json.loads(told.out.splitlines()[-1])["checkers"]}
-    assert judged["faults"]["verdict"] == "valid", judged["faults"]
-    assert "run" not in judged, "it was healed"
+    code = command("run", "--cluster", "local", "--workload", "register", "--rate", "60", "--json", *requested)
+    result = capsys.readouterr()
+    assert code in (0, 2), result.err  # a busy machine may have time for too few operations
+    verdicts = {each["checker"]: each for each in json.loads(result.out.splitlines()[-1])["checkers"]}
+    assert verdicts["faults"]["verdict"] == "valid", verdicts["faults"]
+    assert "run" not in verdicts, "it was healed"
 
 
 @on_linux
-def test_what_a_command_knows_and_what_is_believed(on_site: Callable[[Check], None]) -> None:
+def test_command_variables_and_exit_codes(on_site: Callable[[Check], None]) -> None:
     async def check(site: Site) -> None:
         shell = site.capabilities.shell
         assert shell is not None
         pid = await site.system.pid(site.node("n1"))
-        begun = proven(await Marked().begin(FAULT, ("n1",), shell))
+        begun = verified(await Marked().begin(FAULT, ("n1",), shell))
         assert begun.details["command"] == {"n1": {"exit_code": 0, "printed": f"n1 {pid}"}}
-        assert "the fault is still active" in denied(await shell.verify_healed())
-        assert "the fault is still active" in denied(await Stubborn().end(FAULT, ("n1",), shell))
-        proven(await Marked().end(FAULT, ("n1",), shell))
-        proven(await shell.verify_healed())
-        assert "no such failpoint" in denied(await Failing().begin(FAULT, ("n1", "n2"), shell))
-        proven(await Unclear().begin(FAULT, ("n1",), shell))
-        assert "exit code 2" in denied(await Unclear().end(FAULT, ("n1",), shell))
-        proven(await Marked().end(FAULT, ("n1",), shell))
-        proven(await Brief().begin("f2", ("n1",), shell))
-        proven(await Brief().end("f2", ("n1",), shell))
+        assert "the fault is still active" in failure_reason(await shell.verify_healed())
+        assert "the fault is still active" in failure_reason(await Stubborn().end(FAULT, ("n1",), shell))
+        verified(await Marked().end(FAULT, ("n1",), shell))
+        verified(await shell.verify_healed())
+        assert "no such failpoint" in failure_reason(await Failing().begin(FAULT, ("n1", "n2"), shell))
+        verified(await Unclear().begin(FAULT, ("n1",), shell))
+        assert "exit code 2" in failure_reason(await Unclear().end(FAULT, ("n1",), shell))
+        verified(await Marked().end(FAULT, ("n1",), shell))
+        verified(await Brief().begin("f2", ("n1",), shell))
+        verified(await Brief().end("f2", ("n1",), shell))
 
     on_site(check)
 
 
-def test_what_was_planned_can_be_made_again() -> None:
+def test_begin_event_rebuilds_the_same_injection() -> None:
     kind = Marked()
     for variant in kind.variants:
         planned = kind.plan(variant, VIEW, Random(1))
@@ -144,13 +142,13 @@ def test_what_was_planned_can_be_made_again() -> None:
         kind.exact({"node": "n1"}, VIEW)
 
 
-def test_nothing_is_lifted_without_proof() -> None:
+def test_ends_requires_holds() -> None:
     with pytest.raises(TypeError, match="Unproven needs `holds`"):
         type("Unproven", (ShellFault,), {"name": "unproven", "begins": "true", "ends": "true"})
 
 
 @pytest.mark.usefixtures("one_processor")
-def test_it_is_asked_for_by_name(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_shell_faults_must_be_requested_by_name(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert "one-processor" not in resolve_faults(["all"], "local")
     assert resolve_faults(["one-processor"], "local") == ("one-processor",)
     assert command("run", "--cluster", "sim", "--nemesis", "one-processor", "--results", str(tmp_path)) == 3

@@ -1,4 +1,4 @@
-"""Programs for nodes: they run where there is nothing but Python."""
+"""Programs for nodes run with only the standard library."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def test_it_runs_without_anything_installed(tmp_path: Path) -> None:
         cwd="/",
         check=True,
     )
-    told = json.loads(ran.stdout)
-    assert told["counts"] == {}
-    assert set(told["kernel"]) == {"tcp_retransmitted", "tcp_checksum_errors", "icmp_checksum_errors"}
+    result = json.loads(ran.stdout)
+    assert result["counts"] == {}
+    assert set(result["kernel"]) == {"tcp_retransmitted", "tcp_checksum_errors", "icmp_checksum_errors"}
 
 
 @pytest.mark.parametrize(

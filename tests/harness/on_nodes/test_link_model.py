@@ -16,36 +16,38 @@ MS = NS // 1000
 PEER, OTHER = "10.0.0.1", "10.0.0.2"
 
 
-def way(**hindrance: Any) -> LinkModel:
-    made = LinkModel(Random(1))
-    made.impairment = Impairment(**hindrance)
-    return made
+def link_model(**impairment: Any) -> LinkModel:
+    created = LinkModel(Random(1))
+    created.impairment = Impairment(**impairment)
+    return created
 
 
-def fates(made: LinkModel, count: int = 1000, *, size: int = 100, apart_ns: int = MS) -> list[list[Delivery]]:
-    return [made.deliveries(size, number * apart_ns) for number in range(count)]
+def deliveries_of(
+    created: LinkModel, count: int = 1000, *, size: int = 100, apart_ns: int = MS
+) -> list[list[Delivery]]:
+    return [created.deliveries(size, number * apart_ns) for number in range(count)]
 
 
 def test_unimpaired_link_delivers_immediately() -> None:
-    assert fates(way(), 3) == [[Delivery(0, False)], [Delivery(MS, False)], [Delivery(2 * MS, False)]]
+    assert deliveries_of(link_model(), 3) == [[Delivery(0, False)], [Delivery(MS, False)], [Delivery(2 * MS, False)]]
 
 
 @pytest.mark.parametrize(("name", "counted"), [("loss", "lost"), ("duplicate", "duplicated"), ("corrupt", "corrupted")])
 def test_probabilities_and_counters(name: str, counted: str) -> None:
-    made = way(**{name: 0.3})
-    arrivals = fates(made)
+    created = link_model(**{name: 0.3})
+    arrivals = deliveries_of(created)
     seen = {
         "loss": sum(not copies for copies in arrivals),
         "duplicate": sum(len(copies) == 2 for copies in arrivals),
         "corrupt": sum(copy.corrupt for copies in arrivals for copy in copies),
     }
-    assert 250 < seen.pop(name) == made.counts.as_dict()[counted] < 350
+    assert 250 < seen.pop(name) == created.counts.as_dict()[counted] < 350
     assert set(seen.values()) == {0}
-    assert made.counts.seen == 1000
+    assert created.counts.seen == 1000
 
 
 def test_delay_and_jitter_keep_the_order() -> None:
-    due = [copy.due_ns or 0 for (copy,) in fates(way(delay_s=0.05, jitter_s=0.02))]
+    due = [copy.due_ns or 0 for (copy,) in deliveries_of(link_model(delay_s=0.05, jitter_s=0.02))]
     took = [each - number * MS for number, each in enumerate(due)]
     assert due == sorted(due)
     assert min(took) >= 30 * MS
@@ -54,25 +56,25 @@ def test_delay_and_jitter_keep_the_order() -> None:
 
 
 def test_slow_packets_are_overtaken() -> None:
-    made = way(slow=0.2, slow_s=0.1)
-    due = [copy.due_ns or 0 for (copy,) in fates(made)]
+    created = link_model(slow=0.2, slow_s=0.1)
+    due = [copy.due_ns or 0 for (copy,) in deliveries_of(created)]
     late = sum(each > number * MS for number, each in enumerate(due))
     assert due != sorted(due)
-    assert 150 < late <= made.counts.slow < 250
+    assert 150 < late <= created.counts.slow < 250
     assert max(each - number * MS for number, each in enumerate(due)) <= 100 * MS
 
 
 def test_bandwidth_limit_drops_the_excess() -> None:
-    made = way(bytes_per_s=10_000.0)
-    due = [copies[0].due_ns or 0 for copies in fates(made, size=100) if copies]
+    created = link_model(bytes_per_s=10_000.0)
+    due = [copies[0].due_ns or 0 for copies in deliveries_of(created, size=100) if copies]
     assert due[:3] == [10 * MS, 20 * MS, 30 * MS]
     assert max(due) - 999 * MS <= MAX_BACKLOG_NS + 10 * MS
-    assert made.counts.overflowed == 1000 - len(due) > 700
-    assert made.deliveries(100, 5 * NS) == [Delivery(5 * NS + 10 * MS, False)], "it is free again"
+    assert created.counts.overflowed == 1000 - len(due) > 700
+    assert created.deliveries(100, 5 * NS) == [Delivery(5 * NS + 10 * MS, False)], "it is free again"
 
 
 def test_clogged_link_delivers_nothing() -> None:
-    assert fates(way(clogged=True, delay_s=1.0), 2) == [[Delivery(None, False)], [Delivery(None, False)]]
+    assert deliveries_of(link_model(clogged=True, delay_s=1.0), 2) == [[Delivery(None, False)], [Delivery(None, False)]]
 
 
 def test_one_payload_bit_is_flipped() -> None:
@@ -86,7 +88,7 @@ def test_one_payload_bit_is_flipped() -> None:
 
 
 class Kernel:
-    """What was let go, by packet; copies as "copy"."""
+    """Records the verdict on each packet, and injected duplicates as "copy"."""
 
     def __init__(self) -> None:
         self.let_go: list[object] = []
@@ -114,7 +116,7 @@ class Bench:
         addresses = {"peer": PEER, "other": OTHER}
         return self.holder.impair({addresses[name]: fields for name, fields in ways.items()}, now_ns)
 
-    def come(self, source: str = PEER, now_ns: int = 0) -> int:
+    def receive(self, source: str = PEER, now_ns: int = 0) -> int:
         self.number += 1
         header = bytes([0x45]) + bytes(11) + bytes(map(int, source.split("."))) + bytes(4)
         self.holder.enqueue(Packet(self.number, header + b"payload"), now_ns)
@@ -124,8 +126,8 @@ class Bench:
 def test_packets_are_released_when_due() -> None:
     bench = Bench()
     bench.impair(peer={"delay_s": 0.01})
-    first, second = bench.come(now_ns=0), bench.come(now_ns=5 * MS)
-    free = bench.come(OTHER, 5 * MS)
+    first, second = bench.receive(now_ns=0), bench.receive(now_ns=5 * MS)
+    free = bench.receive(OTHER, 5 * MS)
     assert bench.kernel.let_go == [free]
     assert bench.holder.next_ns == 10 * MS
     bench.holder.release(10 * MS)
@@ -138,11 +140,11 @@ def test_packets_are_released_when_due() -> None:
 def test_loss_duplication_and_corruption() -> None:
     bench = Bench()
     bench.impair(peer={"loss": 1.0}, other={"duplicate": 1.0})
-    assert (bench.come(), bench.kernel.dropped, bench.kernel.let_go) == (1, [1], [])
-    bench.come(OTHER)
+    assert (bench.receive(), bench.kernel.dropped, bench.kernel.let_go) == (1, [1], [])
+    bench.receive(OTHER)
     assert sorted(map(str, bench.kernel.let_go)) == ["2", "copy"]
     bench.impair(peer={"corrupt": 1.0})
-    bench.come()
+    bench.receive()
     assert b"payload" not in (bench.kernel.data[3] or b"payload")
     assert bench.kernel.data[2] is None, "as the kernel holds it"
 
@@ -150,7 +152,7 @@ def test_loss_duplication_and_corruption() -> None:
 def test_unclogging_preserves_order() -> None:
     bench = Bench()
     bench.impair(peer={"clogged": True}, other={"clogged": True})
-    numbers = [bench.come(), bench.come(), bench.come(OTHER)]
+    numbers = [bench.receive(), bench.receive(), bench.receive(OTHER)]
     assert bench.kernel.let_go == []
     bench.impair(NS, other={"clogged": True}, peer={"loss": 0.1})
     assert bench.kernel.let_go == numbers[:2]
@@ -161,7 +163,7 @@ def test_unclogging_preserves_order() -> None:
 def test_healing_releases_only_that_peers_packets() -> None:
     bench = Bench()
     bench.impair(peer={"delay_s": 5.0}, other={"delay_s": 1.0})
-    first, second = bench.come(), bench.come(OTHER)
+    first, second = bench.receive(), bench.receive(OTHER)
     counts = bench.impair(MS, other={"delay_s": 1.0})
     assert bench.kernel.let_go == [first]
     assert (counts[PEER]["delayed"], counts[OTHER]["delayed"]) == (1, 1)

@@ -32,7 +32,7 @@ MIB = 1 << 20
 
 
 def badness(size: float, added: int, limit: int) -> float:
-    """As the kernel has it."""
+    """Compute the kernel's oom_badness."""
     return size + added * limit / 1000
 
 
@@ -40,7 +40,7 @@ def badness(size: float, added: int, limit: int) -> float:
 def test_oom_order_is_server_then_allocator(
     server_mib: int, steps: int, progress: float, other_mib: int, files_mib: int
 ) -> None:
-    """Whenever memory runs out: all that there is then are these three, which fill the limit, or files did."""
+    """The order holds whenever memory runs out, whether these processes or the page cache filled it."""
     server, other = server_mib * MIB, other_mib * MIB
     step = step_bytes(server)
     limit = server + other + files_mib * MIB + 24 * MIB
@@ -51,27 +51,27 @@ def test_oom_order_is_server_then_allocator(
     added = score(server, will_be, limit)
     assert 0 <= added < MAX_SCORE_ADJ
     assert badness(mine, added, limit) < badness(server, MAX_SCORE_ADJ, limit)
-    if server + mine + other + 8 * MIB > limit:  # it is full, or will be by the server's end
+    if server + mine + other + 8 * MIB > limit:  # memory is full, or will be before the server exits
         assert badness(mine, added, limit) > badness(other, 0, limit)
 
 
-def test_it_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Killed by somebody else here, before the third step: nothing limits this process's memory."""
-    asked: list[int] = []
+def test_allocation_stops_when_the_server_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test kills the server before the third step, since no memory limit applies here."""
+    requested: list[int] = []
     with subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"]) as server:
         server.send_signal(signal.SIGSTOP)
 
         def add(process: int | str, thousandths: int) -> None:
-            asked.append(thousandths)
-            if len(asked) == 3:
+            requested.append(thousandths)
+            if len(requested) == 3:
                 server.kill()
                 server.wait()
 
         monkeypatch.setattr(memory_hog, "set_score_adj", add)
         step = step_bytes(1024 * int(status(server.pid)["RssAnon"]))
         assert allocate(server.pid, 200 * MIB) == pytest.approx(2 * step, rel=0.5)
-    assert asked[0] == MAX_SCORE_ADJ
-    assert asked[1] > asked[2]
+    assert requested[0] == MAX_SCORE_ADJ
+    assert requested[1] > requested[2]
 
 
 def test_it_waits_until_every_thread_of_the_server_has_stopped() -> None:
@@ -106,9 +106,9 @@ def test_a_server_that_is_gone() -> None:
 
 
 def test_pending_sigkill_counts_as_exited() -> None:
-    said = status(os.getpid())
-    assert not is_dying(said)
-    assert is_dying(said | {"State": "D", "SigPnd": "0000000000000100"})
-    assert is_dying(said | {"State": "D", "ShdPnd": "0000000000004100"})
-    assert not is_dying(said | {"State": "D", "ShdPnd": "0000000000004000"}), "SIGTERM alone ends nothing yet"
-    assert is_dying(said | {"State": "Z"})
+    output = status(os.getpid())
+    assert not is_dying(output)
+    assert is_dying(output | {"State": "D", "SigPnd": "0000000000000100"})
+    assert is_dying(output | {"State": "D", "ShdPnd": "0000000000004100"})
+    assert not is_dying(output | {"State": "D", "ShdPnd": "0000000000004000"}), "SIGTERM alone ends nothing yet"
+    assert is_dying(output | {"State": "Z"})

@@ -35,11 +35,11 @@ def test_packet_parsing_skips_other_attributes() -> None:
     ],
 )  # fmt: skip
 def test_verdicts(accept: bool, data: bytes | None, tail: str) -> None:
-    said = nfqueue.verdict(7707, 258, accept=accept, data=data)
-    length, kind, flags, _, _ = struct.unpack_from("=IHHII", said)
-    assert (length, kind, flags) == (len(said), 0x0301, 1)
-    assert said[16:20] == bytes([0, 0]) + (7707).to_bytes(2, "big")
-    assert said[20:] == bytes.fromhex(tail)
+    output = nfqueue.verdict(7707, 258, accept=accept, data=data)
+    length, kind, flags, _, _ = struct.unpack_from("=IHHII", output)
+    assert (length, kind, flags) == (len(output), 0x0301, 1)
+    assert output[16:20] == bytes([0, 0]) + (7707).to_bytes(2, "big")
+    assert output[20:] == bytes.fromhex(tail)
 
 
 def test_configuration_order() -> None:
@@ -49,7 +49,7 @@ def test_configuration_order() -> None:
 
 
 def test_a_queue_in_a_user_namespace() -> None:
-    """Where nodes of an engine without root live: what the kernel refuses them there, they do without."""
+    """Nodes of a rootless engine must work without the privileged socket options."""
     inside = ["unshare", "--user", "--map-root-user", "--net"]
     if (
         shutil.which(inside[0]) is None
@@ -58,9 +58,9 @@ def test_a_queue_in_a_user_namespace() -> None:
         pytest.skip("this user cannot make a user namespace here")
     make = "from raftstorm.harness.on_nodes.packets.nfqueue import Queue; print(Queue().fileno() > 0)"
     path = {"PYTHONPATH": str(ROOT)}
-    made = subprocess.run(
+    created = subprocess.run(
         [*inside, sys.executable, "-c", make], capture_output=True, text=True, check=False, env={**os.environ, **path}
     )
-    if "Protocol not supported" in made.stderr:
+    if "Protocol not supported" in created.stderr:
         pytest.skip("this kernel has no queue for packets (nfnetlink_queue)")
-    assert (made.stdout, made.stderr) == ("True\n", "")
+    assert (created.stdout, created.stderr) == ("True\n", "")

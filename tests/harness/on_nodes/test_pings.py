@@ -12,21 +12,21 @@ from raftstorm.harness.on_nodes.packets.pings import Train, checksum, echo_reque
 LATE = 60.0
 
 
-def train(answers: list[tuple[int, float]], sent: int = 10, **hindrance: Any) -> Train:
-    """Pings a second apart; `answers`: the ping, and how long its answer took."""
-    made = Train(Impairment(**hindrance))
+def train(responses: list[tuple[int, float]], sent: int = 10, **impairment: Any) -> Train:
+    """Build a train of pings one second apart. `responses` has (sequence number, round-trip time) pairs."""
+    created = Train(Impairment(**impairment))
     for number in range(sent):
-        made.send(float(number))
-    for number, took_s in sorted(answers, key=lambda one: one[0] + one[1]):
-        made.record_reply(number, number + took_s)
-    return made
+        created.send(float(number))
+    for number, took_s in sorted(responses, key=lambda one: one[0] + one[1]):
+        created.record_reply(number, number + took_s)
+    return created
 
 
 PROMPT = [(number, 0.001) for number in range(10)]
 
 
 @pytest.mark.parametrize(
-    ("answers", "hindrance", "shown"),
+    ("responses", "impairment", "shown"),
     [
         (PROMPT, {}, True),
         (PROMPT[:-1], {}, False),
@@ -49,9 +49,9 @@ PROMPT = [(number, 0.001) for number in range(10)]
     ],
 )
 def test_expected_effects_are_detected(
-    answers: list[tuple[int, float]], hindrance: dict[str, Any], shown: bool
+    responses: list[tuple[int, float]], impairment: dict[str, Any], shown: bool
 ) -> None:
-    assert train(answers, **hindrance).shows(LATE) == shown
+    assert train(responses, **impairment).shows(LATE) == shown
 
 
 def test_a_ping_is_lost_once_three_later_ones_are_answered() -> None:
@@ -80,11 +80,11 @@ def test_link_without_replies_is_silent() -> None:
 
 
 def test_requests_and_answers() -> None:
-    asked = echo_request(77, 70_000, 56)
-    assert len(asked) == 56
-    assert checksum(asked) == 0
-    answered = bytes([0]) + asked[1:]
+    requested = echo_request(77, 70_000, 56)
+    assert len(requested) == 56
+    assert checksum(requested) == 0
+    answered = bytes([0]) + requested[1:]
     assert parse_reply(bytes([0x45]) + bytes(19) + answered, 77) == 70_000 & 0xFFFF
     assert parse_reply(answered, 77) == 70_000 & 0xFFFF
     assert parse_reply(bytes([0x45]) + bytes(19) + answered, 78) is None
-    assert parse_reply(bytes([0x45]) + bytes(19) + asked, 77) is None
+    assert parse_reply(bytes([0x45]) + bytes(19) + requested, 77) is None

@@ -75,7 +75,7 @@ def play(folder: Path, seed: int, script: Script | None = None) -> Played:
             return begins_ns, ends_ns
 
         begins_ns, ends_ns = world.run(run())
-    assert cluster.whole
+    assert cluster.healthy
     return Played(decode(path.read_bytes()), begins_ns, ends_ns)
 
 

@@ -1,4 +1,4 @@
-"""What every world keeps to. One suite, run against the real one and the virtual one."""
+"""The `World` contract, tested against both the real and the virtual world."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ def tested(request: pytest.FixtureRequest) -> WorldUnderTest:
 # Time
 
 
-def test_time_begins_at_nothing_and_sleeping_takes_at_least_so_long(tested: WorldUnderTest) -> None:
+def test_time_starts_at_zero_and_sleep_never_returns_early(tested: WorldUnderTest) -> None:
     async def body() -> list[int]:
         times = [tested.world.now()]
         await tested.world.sleep(tested.tick)
         return [*times, tested.world.now()]
 
-    began, ended = tested.run(body())
-    assert 0 <= began < 10**9
-    assert ended - began >= tested.tick * 1e9 * 0.99
+    start, ended = tested.run(body())
+    assert 0 <= start < 10**9
+    assert ended - start >= tested.tick * 1e9 * 0.99
 
 
-def test_sleepers_wake_in_the_order_of_their_times(tested: WorldUnderTest) -> None:
+def test_sleepers_wake_in_time_order(tested: WorldUnderTest) -> None:
     woken: list[int] = []
 
     async def sleeper(ticks: int) -> None:
@@ -49,7 +49,7 @@ def test_sleepers_wake_in_the_order_of_their_times(tested: WorldUnderTest) -> No
 # Tasks and futures
 
 
-def test_a_task_gives_its_result_to_all_who_await_it(tested: WorldUnderTest) -> None:
+def test_task_returns_its_result_to_every_waiter(tested: WorldUnderTest) -> None:
     async def work() -> str:
         await tested.world.sleep(0)
         return "done"
@@ -73,7 +73,7 @@ def test_a_task_raises_where_it_is_awaited(tested: WorldUnderTest) -> None:
     tested.run(body())
 
 
-def test_a_future_wakes_all_its_waiters_and_those_who_come_later(tested: WorldUnderTest) -> None:
+def test_future_wakes_current_and_later_waiters(tested: WorldUnderTest) -> None:
     async def waiter(future: Any) -> str:
         return await future  # type: ignore[no-any-return]
 
@@ -121,7 +121,7 @@ def test_cancelling_raises_in_the_task_and_runs_its_finally(tested: WorldUnderTe
     assert seen == ["cancelled", "finally"]
 
 
-def test_one_waiter_that_gives_up_leaves_future_and_task_to_the_others(tested: WorldUnderTest) -> None:
+def test_cancelled_waiter_does_not_affect_others(tested: WorldUnderTest) -> None:
     async def work() -> str:
         await tested.world.sleep(2 * tested.tick)
         return "done"
@@ -144,7 +144,7 @@ def test_one_waiter_that_gives_up_leaves_future_and_task_to_the_others(tested: W
 # Timeouts
 
 
-def test_timeout_lets_pass_what_is_quick_enough(tested: WorldUnderTest) -> None:
+def test_timeout_allows_a_fast_body(tested: WorldUnderTest) -> None:
     async def body() -> str:
         async with tested.world.timeout(50 * tested.tick):
             await tested.world.sleep(tested.tick)
@@ -154,11 +154,11 @@ def test_timeout_lets_pass_what_is_quick_enough(tested: WorldUnderTest) -> None:
     assert tested.run(body()) == "passed"
 
 
-def test_the_inner_of_two_timeouts_is_told_apart_from_the_outer(tested: WorldUnderTest) -> None:
+def test_nested_timeouts_are_distinguished(tested: WorldUnderTest) -> None:
     async def body() -> list[str]:
         seen: list[str] = []
         with suppress(TimeoutError):
-            async with tested.world.timeout(25 * tested.tick):  # a busy machine is late by some
+            async with tested.world.timeout(25 * tested.tick):  # allow for a busy machine
                 try:
                     async with tested.world.timeout(tested.tick):
                         await tested.world.future()
@@ -172,7 +172,7 @@ def test_the_inner_of_two_timeouts_is_told_apart_from_the_outer(tested: WorldUnd
     assert tested.run(body()) == ["inner", "outer"]
 
 
-def test_cancelling_from_outside_is_no_timeout(tested: WorldUnderTest) -> None:
+def test_cancellation_is_not_a_timeout(tested: WorldUnderTest) -> None:
     async def work() -> None:
         async with tested.world.timeout(100 * tested.tick):
             await tested.world.future()
@@ -187,7 +187,7 @@ def test_cancelling_from_outside_is_no_timeout(tested: WorldUnderTest) -> None:
     tested.run(body())
 
 
-def test_timeout_keeps_what_the_body_raises(tested: WorldUnderTest) -> None:
+def test_timeout_propagates_exceptions(tested: WorldUnderTest) -> None:
     async def body() -> None:
         with pytest.raises(KeyError):
             async with tested.world.timeout(tested.tick):
@@ -196,7 +196,7 @@ def test_timeout_keeps_what_the_body_raises(tested: WorldUnderTest) -> None:
     tested.run(body())
 
 
-# Chance
+# Randomness
 
 
 def test_streams_depend_on_seed_and_name_alone(tested: WorldUnderTest) -> None:
@@ -218,7 +218,7 @@ async def echo(connection: Connection) -> None:
             connection.send(await connection.receive())
 
 
-def test_lines_come_back_whole_and_in_order(tested: WorldUnderTest) -> None:
+def test_lines_arrive_whole_and_in_order(tested: WorldUnderTest) -> None:
     lines = [b"hello\n", b"one\n", b"carriage\r return\n", b"\n", b"x" * 300_000 + b"\n", b"last\n"]
 
     async def body() -> list[bytes]:
@@ -226,15 +226,15 @@ def test_lines_come_back_whole_and_in_order(tested: WorldUnderTest) -> None:
         connection = await tested.world.connect(host, port, timeout_s=5)
         for line in lines[1:]:
             connection.send(line)
-        answers = [await connection.receive() for _ in lines]
+        responses = [await connection.receive() for _ in lines]
         connection.close()
         die()
-        return answers
+        return responses
 
     assert tested.run(body()) == lines
 
 
-def test_bytes_come_as_they_are_wherever_lines_end(tested: WorldUnderTest) -> None:
+def test_receive_some_ignores_line_boundaries(tested: WorldUnderTest) -> None:
     async def speak(connection: Connection) -> None:
         with suppress(Disconnected):
             connection.send(b"one\ntw")
@@ -256,7 +256,7 @@ def test_bytes_come_as_they_are_wherever_lines_end(tested: WorldUnderTest) -> No
     assert tested.run(body()) == [b"one\ntw", b"o"]
 
 
-def test_nobody_listening_is_unreachable(tested: WorldUnderTest) -> None:
+def test_closed_port_is_unreachable(tested: WorldUnderTest) -> None:
     async def body() -> None:
         with pytest.raises(Unreachable):
             await tested.world.connect("127.0.0.1", tested.free_port(), timeout_s=5)
@@ -264,7 +264,7 @@ def test_nobody_listening_is_unreachable(tested: WorldUnderTest) -> None:
     tested.run(body())
 
 
-def test_a_dead_server_breaks_connections_after_what_it_sent(tested: WorldUnderTest) -> None:
+def test_sent_data_arrives_before_the_disconnect(tested: WorldUnderTest) -> None:
     async def body() -> list[bytes]:
         host, port, die = await tested.listen(echo)
         connection = await tested.world.connect(host, port, timeout_s=5)
@@ -326,7 +326,7 @@ def test_receiving_may_time_out_and_be_tried_again(tested: WorldUnderTest) -> No
 # Queues, events, locks
 
 
-def test_queue_serves_getters_in_the_order_they_came(tested: WorldUnderTest) -> None:
+def test_queue_serves_getters_in_fifo_order(tested: WorldUnderTest) -> None:
     got: list[tuple[str, int]] = []
 
     async def getter(queue: Queue[int], name: str) -> None:
@@ -346,7 +346,7 @@ def test_queue_serves_getters_in_the_order_they_came(tested: WorldUnderTest) -> 
     assert got == [("a", 0), ("b", 1), ("c", 2)]
 
 
-def test_a_getter_that_is_cancelled_when_woken_loses_nothing(tested: WorldUnderTest) -> None:
+def test_cancelling_a_woken_getter_loses_no_item(tested: WorldUnderTest) -> None:
     async def body() -> int:
         queue: Queue[int] = Queue(tested.world)
         first, second = (tested.world.spawn(queue.get(), name="getter") for _ in range(2))
@@ -374,7 +374,7 @@ def test_event_wakes_all_and_stays_set(tested: WorldUnderTest) -> None:
     assert tested.run(body()) == [True]
 
 
-def test_lock_lets_one_in_at_a_time(tested: WorldUnderTest) -> None:
+def test_lock_is_exclusive(tested: WorldUnderTest) -> None:
     inside: list[str] = []
 
     async def enter(lock: Lock, name: str) -> None:

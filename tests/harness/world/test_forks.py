@@ -1,4 +1,4 @@
-"""Forks: what was before stays as it was, what comes after is another story."""
+"""A fork changes random streams from its time on, and nothing before it."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ from raftstorm.harness.world.virtual import VirtualWorld
         ("3:0:bit-flips", Fork(3.0, 0, ("bit-flips",))),
     ],
 )
-def test_a_fork_is_read_and_written(text: str, fork: Fork) -> None:
+def test_fork_notation_round_trips(text: str, fork: Fork) -> None:
     assert parse_fork(text) == fork
     assert str(fork) == text
 
 
 @pytest.mark.parametrize("text", ["", "7", "x:1", "1:x", "-1:2", "1:2:", "1:2:weather", "1:2:network+"])
-def test_what_is_no_fork(text: str) -> None:
+def test_invalid_forks(text: str) -> None:
     with pytest.raises(ValueError, match="fork"):
         parse_fork(text)
 
 
-def drawn(*forks: Fork, names: tuple[str, ...] = ("network", "nemesis-f1")) -> dict[str, list[float]]:
-    """What each stream gives, once a second from 0.5 s on."""
+def sample_streams(*forks: Fork, names: tuple[str, ...] = ("network", "nemesis-f1")) -> dict[str, list[float]]:
+    """Sample each stream once per second, starting at 0.5 s."""
     world = VirtualWorld(7, forks=forks)
     numbers: dict[str, list[float]] = {name: [] for name in names}
 
@@ -51,30 +51,30 @@ def drawn(*forks: Fork, names: tuple[str, ...] = ("network", "nemesis-f1")) -> d
     return numbers
 
 
-def test_before_a_fork_nothing_changes_and_after_it_everything() -> None:
-    plain, forked = drawn(), drawn(Fork(3.0, 1))
+def test_streams_change_only_after_the_fork() -> None:
+    plain, forked = sample_streams(), sample_streams(Fork(3.0, 1))
     for name in plain:
         assert forked[name][:3] == plain[name][:3]
         assert not set(forked[name][3:]) & set(plain[name])
 
 
-def test_another_salt_is_another_story_and_the_same_the_same() -> None:
-    assert drawn(Fork(3.0, 1)) == drawn(Fork(3.0, 1)) != drawn(Fork(3.0, 2))
+def test_salt_determines_the_continuation() -> None:
+    assert sample_streams(Fork(3.0, 1)) == sample_streams(Fork(3.0, 1)) != sample_streams(Fork(3.0, 2))
 
 
-def test_a_fork_of_one_stream_leaves_the_others() -> None:
-    plain, forked = drawn(), drawn(Fork(0.0, 1, ("nemesis",)))
+def test_fork_of_one_stream_leaves_the_others_unchanged() -> None:
+    plain, forked = sample_streams(), sample_streams(Fork(0.0, 1, ("nemesis",)))
     assert forked["network"] == plain["network"]
     assert forked["nemesis-f1"][0] != plain["nemesis-f1"][0]
 
 
-def test_a_stream_that_begins_after_the_fork_is_forked_too() -> None:
+def test_stream_created_after_the_fork_is_forked() -> None:
     world, plain = VirtualWorld(7, forks=[Fork(1.0, 1)]), VirtualWorld(7)
     world.run_until(2_000_000_000)
     assert world.random("network").random() != plain.random("network").random()
 
 
-def test_a_stream_drawn_from_another_is_forked_with_it() -> None:
+def test_adopted_stream_is_forked() -> None:
     world = VirtualWorld(7, forks=[Fork(1.0, 1, ("machine",))])
     child, other = world.adopt("machine-n1", Random(5)), world.adopt("network", Random(5))
     assert child.random() == other.random()
@@ -90,8 +90,8 @@ def spans(*faults: tuple[str, float, float]) -> list[ScheduledCommand]:
     ]
 
 
-def test_a_schedule_turns_into_another_one() -> None:
-    """What has begun ends as it would have; of the other one comes what begins later."""
+def test_splicing_schedules() -> None:
+    """Faults that have started end as planned, and later ones come from the other schedule."""
     first = spans(("f1", 1, 2), ("f2", 4, 8), ("f3", 6, 7))
     second = spans(("f1", 2, 9), ("f2", 5, 6))
     assert splice_schedules(first, second, 5.0, "-1") == sorted(

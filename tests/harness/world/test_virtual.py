@@ -1,4 +1,4 @@
-"""What only the virtual world promises: no time is lost, and the same seed gives the same run."""
+"""Guarantees specific to the virtual world: exact time and determinism."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_an_hour_takes_no_time_and_is_exact() -> None:
     assert time.monotonic() - began < 1
 
 
-def test_waiting_for_nothing_is_a_deadlock() -> None:
+def test_deadlock_is_detected() -> None:
     world = VirtualWorld()
 
     async def body() -> None:
@@ -29,7 +29,7 @@ def test_waiting_for_nothing_is_a_deadlock() -> None:
         world.run(body())
 
 
-def test_what_nobody_heard_is_raised_at_the_end() -> None:
+def test_unretrieved_exception_is_raised_at_the_end() -> None:
     world = VirtualWorld()
 
     async def broken() -> None:
@@ -78,8 +78,8 @@ def test_one_seed_one_run() -> None:
     assert trace(1) != trace(2)
 
 
-def test_a_halted_world_still_lets_everybody_clean_up() -> None:
-    """Also where what has ended it happens again."""
+def test_tasks_clean_up_after_a_halt() -> None:
+    """This holds even if the error that halted it recurs."""
     world = VirtualWorld()
     cleaned = []
 

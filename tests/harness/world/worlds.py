@@ -1,4 +1,4 @@
-"""One interface over both worlds, so that one suite runs against each: run a coroutine, start a server."""
+"""A common test interface to the real and the virtual world."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Handler = Callable[[Connection], Coroutine[Any, Any, None]]
 
 
 class WorldUnderTest(Protocol):
-    """`tick`: seconds that are short here, but long enough to tell an order by."""
+    """`tick` is a short duration, in seconds, that still orders events reliably."""
 
     tick: float
 
@@ -26,10 +26,9 @@ class WorldUnderTest(Protocol):
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
     async def listen(self, handler: Handler) -> tuple[str, int, Callable[[], None]]:
-        """Host and port of a new server, and what makes it die."""
+        """Start a server, and return its host, its port and a function that kills it."""
 
-    def free_port(self) -> int:
-        """Where nobody listens."""
+    def free_port(self) -> int: ...
 
 
 class Real:

@@ -17,7 +17,7 @@ HERE = ["--cluster", "ssh", "--inventory", "hosts.toml"]
 
 
 def write(text: str = "", count: int = 3) -> None:
-    """An inventory of hosts on which nobody listens; `text`: what stands before them."""
+    """Write an inventory of unreachable hosts, preceded by `text`."""
     Path("id").write_text(private_text(generate()))
     host_key = public_text(generate())
     hosts = [
@@ -44,7 +44,7 @@ def test_all_omits_network_faults_without_root() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "message"),
     [
         (["--cluster", "ssh"], "--cluster ssh takes its hosts from an inventory: give --inventory hosts.toml"),
         (["--inventory", "hosts.toml", "--cluster", "docker"], "--inventory names hosts: give --cluster ssh too."),
@@ -62,22 +62,22 @@ def test_all_omits_network_faults_without_root() -> None:
         (HERE, r"Node h\d could not be controlled: the SSH connection broke \(.*refused\)\."),
     ],
 )
-def test_bad_input(arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_input(arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]) -> None:
     write()
     Path("s.toml").write_text('[[fault]]\nkind = "kill"\nat = 1\nfor = 2\nnodes = ["n1"]\n')
     assert command("run", *arguments, "--name", "x") == 3
-    said = capsys.readouterr().err.strip().splitlines()
-    assert re.search(sentence, said[-1])
+    output = capsys.readouterr().err.strip().splitlines()
+    assert re.search(message, output[-1])
     assert not list(Path(".").glob("results/runs/*/history.jsonl"))
 
 
 @pytest.mark.parametrize("kind", ["partition", "packets"])
 def test_network_faults_need_root(kind: str) -> None:
     write('user = "ann"')
-    sentence = (
+    message = (
         f"--cluster ssh cannot do {kind} faults: packet filters require root, and h1 is given neither the user root"
     )
-    with pytest.raises(BadInput, match=sentence):
+    with pytest.raises(BadInput, match=message):
         build_experiment({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
 
 
@@ -108,5 +108,5 @@ def test_keys_come_from_an_agent_or_from_the_inventory(
 def test_clean_visits_every_host(capsys: pytest.CaptureFixture[str]) -> None:
     write()
     assert command("clean", "--inventory", "hosts.toml") == 3
-    said = capsys.readouterr().err
-    assert re.findall(r"Node (h\d) could not be controlled", said) == ["h1", "h2", "h3"]
+    output = capsys.readouterr().err
+    assert re.findall(r"Node (h\d) could not be controlled", output) == ["h1", "h2", "h3"]

@@ -28,7 +28,7 @@ from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 from tests.answering import answering
-from tests.harness.whole_runs import wait
+from tests.end_to_end.processes import wait
 from tests.hosts import PLAIN, ROOT, SUDOER, Hosts, hosts
 
 pytestmark = pytest.mark.docker
@@ -37,10 +37,10 @@ NETWORK = {"network", "processes"}
 
 @pytest.fixture(scope="module")
 def machines(node_image: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:
-    """Their kernels give out more ports than is usual."""
+    """Hosts with an unusually wide ephemeral port range."""
     settings = {"net.ipv4.ip_local_port_range": "9000 65535"}
-    with hosts(["h1", "h2"], node_image, tmp_path_factory.mktemp("hosts"), settings) as made:
-        yield made
+    with hosts(["h1", "h2"], node_image, tmp_path_factory.mktemp("hosts"), settings) as created:
+        yield created
 
 
 @pytest.fixture
@@ -78,19 +78,19 @@ def test_up_and_down_leaves_nothing(machines: Hosts, name: str, user: str, needs
     async def main() -> None:
         async with up(machines.inventory(user=user), name, needs=needs) as cluster:
             world = await start(cluster)
-            able = cluster.capabilities(world, SYSTEM)
-            assert (able.network is not None) == ("network" in needs)
-            assert able.processes is not None
-            assert able.clocks is not None
-            assert (able.packets, able.disks, able.power) == (None, None, None)
+            capabilities = cluster.capabilities(world, SYSTEM)
+            assert (capabilities.network is not None) == ("network" in needs)
+            assert capabilities.processes is not None
+            assert capabilities.clocks is not None
+            assert (capabilities.packets, capabilities.disks, capabilities.power) == (None, None, None)
             first = cluster.nodes[0]
             assert first.layout.data.startswith(f"{base}/{name}-")
             assert cluster.shell_command(first).endswith(f"{user}@127.0.0.1")
-            shifted = await able.clocks.shift("f1", {"h1": 60.0})
+            shifted = await capabilities.clocks.shift("f1", {"h1": 60.0})
             assert shifted.effective, shifted.reason
-            killed = await able.processes.kill(["h1", "h2"])
+            killed = await capabilities.processes.kill(["h1", "h2"])
             assert killed.effective, killed.reason
-            assert (await able.processes.restart(["h1"])).effective
+            assert (await capabilities.processes.restart(["h1"])).effective
 
     before = machines.states()
     asyncio.run(main())
@@ -98,7 +98,7 @@ def test_up_and_down_leaves_nothing(machines: Hosts, name: str, user: str, needs
 
 
 def test_partitions_use_only_the_runs_chains(machines: Hosts, name: str) -> None:
-    """Somebody's own rules stay, even where they look like ours; the control line and clients are not cut."""
+    """Foreign rules are kept even if they resemble ours, and SSH and clients are not cut off."""
     machine = machines.machines[0]
     machine.run("iptables -N raftstorm-f1; iptables -A INPUT -s 192.0.2.1 -j DROP; iptables -A INPUT -j raftstorm-f1")
     before = machines.states()
@@ -121,7 +121,7 @@ def test_partitions_use_only_the_runs_chains(machines: Hosts, name: str) -> None
             assert not (await network.verify_healed()).effective
             for healed in (await network.heal(fault), await network.heal("f1"), await network.verify_healed()):
                 assert healed.effective, healed.reason
-            await network.cut("f2", [Link("h2", "h1")])  # goes with the cluster
+            await network.cut("f2", [Link("h2", "h1")])  # removed with the cluster
 
     asyncio.run(main())
     assert machines.changes(before) == []
@@ -149,9 +149,9 @@ def test_a_host_takes_one_run_at_a_time(machines: Hosts, name: str) -> None:
 def test_leftovers_of_a_dead_harness_are_removed(
     machines: Hosts, name: str, keep: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The next run removes it, but for what is to be kept; `raftstorm clean` both."""
+    """The next run removes them unless they were kept. `raftstorm clean` always does."""
     path, before = machines.inventory(), machines.states()
-    said: list[str] = []
+    output: list[str] = []
 
     async def left(suffix: str) -> None:
         cluster = HostsCluster(name + suffix, read_inventory(path), prerequisites=SYSTEM.demands(), keep=keep)
@@ -160,7 +160,7 @@ def test_leftovers_of_a_dead_harness_are_removed(
         await asyncio.gather(*(node.control.close() for node in cluster.nodes))  # type: ignore[attr-defined]
 
     async def next_run() -> None:
-        async with up(path, f"{name}-2", notify=said.append):
+        async with up(path, f"{name}-2", notify=output.append):
             pass
 
     asyncio.run(left(""))
@@ -170,7 +170,7 @@ def test_leftovers_of_a_dead_harness_are_removed(
             asyncio.run(next_run())
     else:
         asyncio.run(next_run())
-        assert sorted(said)[0].startswith(f"removed what a killed run had left on h1: the run {name} of ")
+        assert sorted(output)[0].startswith(f"removed what a killed run had left on h1: the run {name} of ")
         assert machines.changes(before) == []
         asyncio.run(left("-3"))
     assert [line.split(" the run ")[0] for line in sorted(clean_hosts(read_inventory(path)).removed)] == [
@@ -181,7 +181,7 @@ def test_leftovers_of_a_dead_harness_are_removed(
 
 
 def test_running_commands_of_a_dead_harness_are_killed(machines: Hosts, name: str) -> None:
-    """Else it would go on after everything was removed, and leave something."""
+    """Otherwise they could create files after the cleanup."""
     path, before, machine = machines.inventory(user=SUDOER), machines.states(), machines.machines[0]
 
     async def main() -> None:
@@ -203,10 +203,10 @@ def test_running_commands_of_a_dead_harness_are_killed(machines: Hosts, name: st
 def test_another_host_key_is_refused(machines: Hosts, name: str) -> None:
     path = Path(machines.inventory(name="changed.toml"))
     path.write_text(path.read_text().replace(public_text(machines.machines[1].host_key), public_text(generate())))
-    sentence = (
+    message = (
         r"Node h2 could not be controlled: 127\.0\.0\.1 port \d+ presents the host key ecdsa-\S+ SHA256:\S+, but the"
     )
-    with pytest.raises(ControlError, match=sentence):
+    with pytest.raises(ControlError, match=message):
         asyncio.run(HostsCluster(name, read_inventory(str(path))).up())
 
 
@@ -219,7 +219,7 @@ def test_rejected_login(machines: Hosts, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "options", "sentence"),
+    ("before", "after", "options", "message"),
     [
         (
             "mv /usr/sbin/iptables /usr/sbin/iptables-restore /opt",
@@ -242,14 +242,14 @@ def test_rejected_login(machines: Hosts, name: str) -> None:
     ],
 )
 def test_setup_errors_are_reported_and_cleaned_up(
-    machines: Hosts, name: str, before: str, after: str, options: dict[str, object], sentence: str
+    machines: Hosts, name: str, before: str, after: str, options: dict[str, object], message: str
 ) -> None:
     machine, state = machines.machines[1], machines.states()
     machine.run(before)
     try:
         with pytest.raises(CannotRun) as caught:
             asyncio.run(HostsCluster(name, read_inventory(machines.inventory()), **options).up())  # type: ignore[arg-type]
-        assert sentence in str(caught.value)
+        assert message in str(caught.value)
     finally:
         machine.run(after)
     assert machines.changes(state) == []
@@ -261,8 +261,8 @@ def test_hosts_that_do_not_reach_each_other(machines: Hosts, name: str) -> None:
     nobody = f"{network}.250"
     path.write_text(path.read_text().replace(machines.machines[1].address, nobody))
     before = machines.states()
-    sentence = rf"Host h1 does not reach h2 at {re.escape(nobody)}:7000 \(\w+\): open that port between"
-    with pytest.raises(CannotRun, match=sentence):
+    message = rf"Host h1 does not reach h2 at {re.escape(nobody)}:7000 \(\w+\): open that port between"
+    with pytest.raises(CannotRun, match=message):
         asyncio.run(HostsCluster(name, read_inventory(str(path))).up())
     assert machines.changes(before) == []
 
@@ -284,8 +284,7 @@ def test_cancelled_during_startup(machines: Hosts, name: str) -> None:
 
 
 def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) -> None:
-    """Which are gone with it, whether the fault was lifted or not; somebody's own rules stay. A run's name may be long,
-    though a socket's path may not."""
+    """Both are removed even if the fault was not healed. The run's name may exceed the limit on socket paths."""
     machine = machines.machines[0]
     machine.run("iptables -t raw -N raftstorm-f1; iptables -t raw -A PREROUTING -s 192.0.2.1 -j DROP")
     before = machines.states()
@@ -293,13 +292,13 @@ def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) 
     async def main() -> None:
         async with up(machines.inventory(), f"{name}-{'long' * 20}", needs={"packets", "processes"}) as cluster:
             world = await start(cluster)
-            able = cluster.capabilities(world, SYSTEM)
-            assert able.network is None
-            assert able.packets is not None
+            capabilities = cluster.capabilities(world, SYSTEM)
+            assert capabilities.network is None
+            assert capabilities.packets is not None
             there = [Link("h2", "h1")]
-            slow = await able.packets.impair("f1", there, Impairment(delay_s=0.2))
+            slow = await capabilities.packets.impair("f1", there, Impairment(delay_s=0.2))
             assert slow.effective, slow.reason
-            lossy = await able.packets.impair("f2", [*there, Link("h1", "h2")], Impairment(loss=1.0))
+            lossy = await capabilities.packets.impair("f2", [*there, Link("h1", "h2")], Impairment(loss=1.0))
             assert lossy.effective, lossy.reason
             assert await SYSTEM.status(world, cluster.nodes[0], timeout_s=10.0) is not None
             dial = (
@@ -307,33 +306,33 @@ def test_packet_faults_use_the_runs_rules_and_agent(machines: Hosts, name: str) 
             )
             assert (await cluster.nodes[0].control.run(dial)).exit_code == 0, "what is not the nodes' own talk passes"
             for fault in ("f1", "f2"):
-                found = await able.packets.verify_healed()
+                found = await capabilities.packets.verify_healed()
                 assert f"-{fault}" in str(found.reason)
                 assert "raftstorm-f1" not in str(found.reason)
-                calm = await able.packets.heal(fault)
+                calm = await capabilities.packets.heal(fault)
                 assert calm.effective, calm.reason
-            healed = await able.packets.verify_healed()
+            healed = await capabilities.packets.verify_healed()
             assert healed.effective, healed.reason
-            assert (await able.packets.impair("f3", there, Impairment(loss=0.5))).effective
+            assert (await capabilities.packets.impair("f3", there, Impairment(loss=0.5))).effective
 
     asyncio.run(main())
     assert machines.changes(before) == []
     machine.run("iptables -t raw -D PREROUTING -s 192.0.2.1 -j DROP; iptables -t raw -X raftstorm-f1")
 
 
-def answers(address: Path) -> bool:
+def responds(address: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as line:
         return line.connect_ex(str(address)) == 0
 
 
 @contextmanager
 def ssh_agent(folder: Path) -> Iterator[str]:
-    """An agent of this test's own; its socket."""
+    """Start a private SSH agent and yield its socket."""
     address = folder / "agent"
     with subprocess.Popen(["ssh-agent", "-D", "-a", address], stdout=subprocess.DEVNULL) as agent:
         try:
             deadline = time.monotonic() + 30
-            while not answers(address):  # its socket is there a moment before it listens
+            while not responds(address):  # the socket file appears just before the agent listens
                 assert agent.poll() is None
                 assert time.monotonic() < deadline
                 time.sleep(0.01)
@@ -361,7 +360,7 @@ def test_ssh_agent_keys(machines: Hosts, name: str, tmp_path: Path, monkeypatch:
         monkeypatch.setenv("SSH_AUTH_SOCK", address)
         with pytest.raises(CannotRun, match="there is no SSH agent that holds one"):
             asyncio.run(main())
-        for number in range(7):  # more than a daemon looks at
+        for number in range(7):  # more keys than sshd accepts per connection
             add_key(tmp_path / f"other{number}", private_text(generate()))
         named = Path(machines.inventory(name="named.toml", key=str(tmp_path / "id.pub")))
         (tmp_path / "id.pub").write_text(public_text(machines.client_key))
@@ -376,7 +375,6 @@ def test_ssh_agent_keys(machines: Hosts, name: str, tmp_path: Path, monkeypatch:
 
 
 def add_key(path: Path, text: str) -> None:
-    """To the agent."""
     path.write_text(text)
     path.chmod(0o600)
     subprocess.run(["ssh-add", "-q", path], check=True)

@@ -99,7 +99,7 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
 
 
 @pytest.mark.parametrize(
-    ("text", "sentence"),
+    ("text", "message"),
     [
         ("host = = 1", "is not TOML: "),
         ("", "names no hosts: add a [[host]] table"),
@@ -134,13 +134,13 @@ def test_known_hosts_as_openssh_reads_them(tmp_path: Path, line: str, known: boo
         (f'{N1}{PINNED}{N2}{PINNED}client-address = "10.0.0.1:8000"', "it has the same client address as [[host]] 1"),
     ],
 )
-def test_invalid_inventories(tmp_path: Path, text: str, sentence: str) -> None:
+def test_invalid_inventories(tmp_path: Path, text: str, message: str) -> None:
     with pytest.raises(BadInput) as caught:
         read(tmp_path, text)
-    said = str(caught.value)
-    assert sentence in said
-    assert said.startswith(f"The inventory {tmp_path}/hosts.toml ")
-    assert len(said.splitlines()) == 1
+    output = str(caught.value)
+    assert message in output
+    assert output.startswith(f"The inventory {tmp_path}/hosts.toml ")
+    assert len(output.splitlines()) == 1
 
 
 def test_system_known_hosts_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

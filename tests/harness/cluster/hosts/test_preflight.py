@@ -12,7 +12,7 @@ from raftstorm.harness.control.keys import generate
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import CommandResult
 
-DEMANDS = {"python3-msgpack": "python3 -c 'import msgpack'"}
+PREREQUISITES = {"python3-msgpack": "python3 -c 'import msgpack'"}
 TOOLS = ["tar", "setsid", "tail", "env", "python3-msgpack", "iptables", "iptables-restore"]
 
 
@@ -35,8 +35,8 @@ def host(user: str = "root", become: str = "none", folder: str | None = None) ->
     )
 
 
-class Says:
-    """A control on which a command prints this."""
+class FixedOutput:
+    """A control whose commands always print the same output."""
 
     def __init__(self, *finished: object) -> None:
         self.finished = CommandResult(*finished)  # type: ignore[arg-type]
@@ -52,23 +52,23 @@ def printed(tools: list[str] = TOOLS, **others: str) -> str:
     )
 
 
-def examined(out: str, there: Host, *, packet_filter: bool = True) -> str:
-    """The base folder."""
-    facts = asyncio.run(query_host(Says(0, out, ""), there, DEMANDS, packet_filter=packet_filter))  # type: ignore[arg-type]
+def run_preflight(out: str, there: Host, *, packet_filter: bool = True) -> str:
+    """Run the checks and return the base directory."""
+    facts = asyncio.run(query_host(FixedOutput(0, out, ""), there, PREREQUISITES, packet_filter=packet_filter))  # type: ignore[arg-type]
     check(facts, there)
     return base_directory(facts, there)
 
 
 def test_complete_host_passes() -> None:
-    assert examined(printed(), host()) == ROOT_BASE
-    assert examined(printed(python="3.14"), host(folder="/srv/storm")) == "/srv/storm"
-    assert examined(printed(), host("ann", "sudo")) == ROOT_BASE
-    assert examined(printed(uid="1000", home="/home/ann"), host("ann")) == "/home/ann/.raftstorm"
-    assert examined(printed(TOOLS[:-2]), host("ann"), packet_filter=False) == ROOT_BASE
+    assert run_preflight(printed(), host()) == ROOT_BASE
+    assert run_preflight(printed(python="3.14"), host(folder="/srv/storm")) == "/srv/storm"
+    assert run_preflight(printed(), host("ann", "sudo")) == ROOT_BASE
+    assert run_preflight(printed(uid="1000", home="/home/ann"), host("ann")) == "/home/ann/.raftstorm"
+    assert run_preflight(printed(TOOLS[:-2]), host("ann"), packet_filter=False) == ROOT_BASE
 
 
 @pytest.mark.parametrize(
-    ("out", "there", "sentence"),
+    ("out", "there", "message"),
     [
         (printed(TOOLS[:-3]), host(), "cannot run a node: it lacks iptables, iptables-restore, python3-msgpack."),
         (printed(python="3.9"), host(), "it needs python3 3.11 or newer, and has 3.9."),
@@ -79,14 +79,14 @@ def test_complete_host_passes() -> None:
         (printed(uid="1000", home="/home/an n"), host("ann"), "set a 'folder' in the inventory."),
     ],
 )
-def test_all_missing_prerequisites_are_reported(out: str, there: Host, sentence: str) -> None:
+def test_all_missing_prerequisites_are_reported(out: str, there: Host, message: str) -> None:
     with pytest.raises(CannotRun) as caught:
-        examined(out, there)
-    assert sentence in str(caught.value)
+        run_preflight(out, there)
+    assert message in str(caught.value)
     assert str(caught.value).startswith("Host n1 (10.0.0.1) ")
 
 
 def test_sudo_that_asks_for_a_password() -> None:
-    sentence = r"Host n1 \(10\.0\.0\.1\) does not run commands as root by sudo of ann: sudo: a password is required"
-    with pytest.raises(CannotRun, match=sentence):
-        asyncio.run(query_host(Says(1, "", "sudo: a password is required\n"), host("ann", "sudo")))  # type: ignore[arg-type]
+    message = r"Host n1 \(10\.0\.0\.1\) does not run commands as root by sudo of ann: sudo: a password is required"
+    with pytest.raises(CannotRun, match=message):
+        asyncio.run(query_host(FixedOutput(1, "", "sudo: a password is required\n"), host("ann", "sudo")))  # type: ignore[arg-type]

@@ -81,8 +81,8 @@ def test_foreign_files_are_kept(base: str) -> None:
     ],
 )
 def test_claim_on_foreign_resources_is_rejected(base: str, wrong: dict[str, str]) -> None:
-    said = json.loads(claim_text(base)) | {name: value.replace("BASE", base) for name, value in wrong.items()}
-    text = json.dumps(said)
+    output = json.loads(claim_text(base)) | {name: value.replace("BASE", base) for name, value in wrong.items()}
+    text = json.dumps(output)
     remote_helper.claim(base, text)
     with pytest.raises(OSError, match="lists resources that are not"):
         remote_helper.release(base, text)
@@ -141,10 +141,10 @@ RULES = f"""\
 @pytest.mark.parametrize("table", ["filter", "raw"])
 @pytest.mark.parametrize("root", [True, False])
 def test_only_the_runs_chains_are_removed(root: bool, table: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[str] = []
+    requested: list[str] = []
 
     def iptables(*words: str) -> str:
-        asked.append(" ".join(words))
+        requested.append(" ".join(words))
         return RULES if words[2:] == ("-S",) else ""
 
     monkeypatch.setattr(remote_helper, "iptables", iptables)
@@ -152,14 +152,14 @@ def test_only_the_runs_chains_are_removed(root: bool, table: str, monkeypatch: p
     monkeypatch.setattr(os, "geteuid", lambda: 0 if root else 1000)
     assert remote_helper.remove_chains(CHAINS, table) == ([f"{CHAINS}f1"] if root else [])
     changes = [f"-D INPUT -j {CHAINS}f1", f"-F {CHAINS}f1", f"-X {CHAINS}f1"]
-    assert asked == ([f"-t {table} {change}" for change in ("-S", *changes)] if root else [])
+    assert requested == ([f"-t {table} {change}" for change in ("-S", *changes)] if root else [])
 
 
 @pytest.mark.parametrize(("packets", "tables"), [(None, 1), (False, 1), (True, 2)])
 def test_raw_table_is_cleaned_after_packet_faults(
     base: str, packets: bool | None, tables: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Which was there when the host was claimed. As long as a table cannot be read, the claim stays."""
+    """The claim is kept for as long as a table cannot be read."""
     looked: list[str] = []
     locked = True
 
@@ -183,30 +183,30 @@ def test_raw_table_is_cleaned_after_packet_faults(
     assert remote_helper.held(base) is None
 
 
-@pytest.mark.parametrize("asked", [False, True])
-def test_devices_of_version_0_1_0_are_removed(base: str, asked: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Which is where a run puts its programs. As long as it cannot remove them, the claim stays."""
+@pytest.mark.parametrize("requested", [False, True])
+def test_devices_of_version_0_1_0_are_removed(base: str, requested: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run's own program removes them, and the claim is kept until it succeeds."""
     monkeypatch.setattr(remote_helper, "iptables", lambda *words: "")
     monkeypatch.setattr(shutil, "which", lambda name: name)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     interfaces = Path(base).parent / "interfaces"
     (interfaces / f"{DEVICES}1").mkdir(parents=True)
     monkeypatch.setattr(remote_helper, "INTERFACES", str(interfaces))
-    text = json.dumps(json.loads(claim_text(base)) | {"packets": asked, "devices": DEVICES})
+    text = json.dumps(json.loads(claim_text(base)) | {"packets": requested, "devices": DEVICES})
     assert remote_helper.claim(base, text) is None
     state = Path(under(f"{base}/r").state)
     state.mkdir(parents=True)
     program, outside = state / "packets.pyz", Path(base).parent / "told"
     program.write_text("import sys; sys.exit('ip: no')")
-    if asked:
+    if requested:
         with pytest.raises(OSError, match="packet fault devices: ip: no"):
             remote_helper.release(base, text)
         assert remote_helper.held(base) == text
-    told = f"open({str(outside)!r}, 'w').write(' '.join(sys.argv[1:]))"
-    program.write_text(f'import sys; {told}; print(\'{{"counts": {{"10.0.0.2": {{}}}}}}\')')
-    assert remote_helper.release(base, text)["devices"] == (["10.0.0.2"] if asked else [])
+    result = f"open({str(outside)!r}, 'w').write(' '.join(sys.argv[1:]))"
+    program.write_text(f'import sys; {result}; print(\'{{"counts": {{"10.0.0.2": {{}}}}}}\')')
+    assert remote_helper.release(base, text)["devices"] == (["10.0.0.2"] if requested else [])
     assert remote_helper.held(base) is None
-    if asked:
+    if requested:
         command, _, given = outside.read_text().partition(" ")
         assert (command, json.loads(given)) == ("shape", {"prefix": DEVICES, "folder": str(state), "ways": {}})
     else:
@@ -214,7 +214,6 @@ def test_devices_of_version_0_1_0_are_removed(base: str, asked: bool, monkeypatc
 
 
 def test_device_cleanup_is_skipped_without_devices(base: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A host may have no tc: its packets are queued."""
     monkeypatch.setattr(remote_helper, "iptables", lambda *words: "")
     text = json.dumps(json.loads(claim_text(base)) | {"packets": True, "devices": DEVICES})
     assert remote_helper.claim(base, text) is None

@@ -32,7 +32,7 @@ class Watched(Path):
 
 @dataclass
 class Wire:
-    """A client, the relay's part, and a server that it dials."""
+    """A client and a server, connected through the relay."""
 
     forward: Watched = field(default_factory=Watched)
     back: Watched = field(default_factory=Watched)
@@ -45,10 +45,10 @@ class Wire:
 
 
 @asynccontextmanager
-async def wire(patience: SendTimeout) -> AsyncIterator[Wire]:
-    made = Wire()
+async def wire(send_timeout: SendTimeout) -> AsyncIterator[Wire]:
+    created = Wire()
     loop = asyncio.get_running_loop()
-    server = await asyncio.start_server(lambda reader, writer: made.accepted.put_nowait((reader, writer)), HOST, 0)
+    server = await asyncio.start_server(lambda reader, writer: created.accepted.put_nowait((reader, writer)), HOST, 0)
     dialling: set[asyncio.Task[None]] = set()
 
     async def dial_target(connection: Connection) -> None:
@@ -58,40 +58,40 @@ async def wire(patience: SendTimeout) -> AsyncIterator[Wire]:
     def arrived(side: Side) -> None:
         connection = Connection(
             side,
-            made.forward,
-            made.back,
+            created.forward,
+            created.back,
             lambda connection: dialling.add(asyncio.ensure_future(dial_target(connection))),
-            made.open.discard,
-            send_timeout=patience,
+            created.open.discard,
+            send_timeout=send_timeout,
             probes=False,
             measures=False,
         )
-        made.open.add(connection)
+        created.open.add(connection)
         connection.start()
 
     relay = await loop.create_server(lambda: Side(arrived), HOST, 0)
-    made.port = relay.sockets[0].getsockname()[1]
+    created.port = relay.sockets[0].getsockname()[1]
     try:
         async with asyncio.timeout(SOON_S):
-            yield made
+            yield created
     finally:
         relay.close()
         server.close()
-        for connection in [*made.open]:
+        for connection in [*created.open]:
             connection.close()
 
 
 def test_held_data_arrives_after_healing() -> None:
     async def main() -> None:
-        async with wire(SendTimeout()) as made:
-            _, client = await made.dial()
-            reader, server = await made.accepted.get()
-            made.forward.cut("f1")
+        async with wire(SendTimeout()) as created:
+            _, client = await created.dial()
+            reader, server = await created.accepted.get()
+            created.forward.cut("f1")
             client.write(b"one, ")
-            await made.forward.held.wait()
+            await created.forward.held.wait()
             client.write(b"two")
             client.write_eof()
-            made.forward.heal("f1")
+            created.forward.heal("f1")
             assert await reader.read() == b"one, two"
             server.close()
             client.close()
@@ -100,24 +100,24 @@ def test_held_data_arrives_after_healing() -> None:
 
 
 def test_held_data_is_lost_after_the_send_timeout() -> None:
-    """It hears of that at once, and the other one when something can reach it again."""
+    """The sender is reset at once, and the receiver when the path reopens."""
 
     async def main() -> None:
-        async with wire(SHORT) as made:
-            answers, client = await made.dial()
-            reader, server = await made.accepted.get()
-            made.forward.cut("f1")
+        async with wire(SHORT) as created:
+            responses, client = await created.dial()
+            reader, server = await created.accepted.get()
+            created.forward.cut("f1")
             client.write(b"lost")
             with pytest.raises(ConnectionResetError):
-                await answers.read()
+                await responses.read()
             hearing = asyncio.ensure_future(reader.read())
             server.write(b"into the void")
             await server.drain()
             assert not hearing.done()
-            made.forward.heal("f1")
+            created.forward.heal("f1")
             with pytest.raises(ConnectionResetError):
                 await hearing
-            assert not made.open
+            assert not created.open
             server.close()
             client.close()
 
@@ -126,20 +126,20 @@ def test_held_data_is_lost_after_the_send_timeout() -> None:
 
 def test_timed_out_connect_never_reaches_the_target() -> None:
     async def main() -> None:
-        async with wire(SHORT) as made:
-            made.forward.cut("f1")
-            answers, client = await made.dial()
+        async with wire(SHORT) as created:
+            created.forward.cut("f1")
+            responses, client = await created.dial()
             with pytest.raises(ConnectionResetError):
-                await answers.read()
-            assert not made.open
-            made.forward.heal("f1")
+                await responses.read()
+            assert not created.open
+            created.forward.heal("f1")
             client.close()
-            _, second = await made.dial()
-            reader, server = await made.accepted.get()
+            _, second = await created.dial()
+            reader, server = await created.accepted.get()
             second.write(b"here")
             second.write_eof()
             assert await reader.read() == b"here"
-            assert made.accepted.empty()
+            assert created.accepted.empty()
             server.close()
             second.close()
 

@@ -19,7 +19,7 @@ from raftstorm.harness.world.real import RealWorld
 
 @pytest.fixture
 def path(monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Time stands at 100 s."""
+    """A path whose clock is frozen at 100 s."""
     monkeypatch.setattr(paths, "now", lambda: 100.0)
     return Path(Random(1))
 
@@ -60,7 +60,7 @@ def test_a_path_is_open_when_nothing_closes_it(path: Path) -> None:
 
 
 def test_packet_level_impairments_are_rejected() -> None:
-    nobody: Any = None  # nothing is told to a relay
+    nobody: Any = None  # the relay is never contacted
     packets = LocalPackets(RealWorld(1), [], nobody, {})
     evidence = asyncio.run(packets.impair("f1", [Link("n1", "n2")], Impairment(loss=0.1, corrupt=0.2, delay_s=1.0)))
     assert not evidence.effective

@@ -28,7 +28,7 @@ def own_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def left_behind(name: str, *, keep: bool = False) -> Path:
-    """The folder of a run whose harness is gone."""
+    """Create the directory of a run whose harness has died."""
     folder = run_directories.claim(name, keep=keep)
     (folder / "owner").write_text(DEAD)
     return folder
@@ -36,7 +36,7 @@ def left_behind(name: str, *, keep: bool = False) -> Path:
 
 @pytest.fixture
 def process(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
-    """One that belongs to node n1 of the run "crashed"."""
+    """A process of node n1 in the run "crashed"."""
     environment = {**os.environ, RUN: str(run_directories.base() / "crashed"), NODE: "n1"}
     with subprocess.Popen(WAITS, env=environment, stdout=subprocess.PIPE, text=True) as started:
         assert started.stdout is not None

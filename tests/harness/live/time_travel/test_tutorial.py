@@ -13,9 +13,9 @@ from textual.events import Key
 
 from raftstorm.harness.live.screen.app import LiveScreen
 from raftstorm.results.store import RunFolder
+from tests.end_to_end.processes import finish, start, wait
 from tests.harness.live.test_screen import ScreenDriver
 from tests.harness.live.time_travel.simulator_driver import player
-from tests.harness.whole_runs import finish, start, wait
 from tests.paths import manual_page
 
 PAGE = manual_page("live.md")

@@ -12,7 +12,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.server_binary import remaining_prerequisites, required_packages
-from tests.harness.own_server import check
+from tests.end_to_end.server_binary import check
 
 needs_etcd = pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed here (Debian: etcd-server)")
 

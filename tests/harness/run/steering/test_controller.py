@@ -100,7 +100,7 @@ def test_a_fault_without_a_target_is_not_postponed() -> None:
         with pytest.raises(BadInput, match="nobody is known to lead"):
             await steering.execute(["pause", "leader"])
         await cluster.world.sleep(10)
-        assert cluster.whole
+        assert cluster.healthy
 
     lines = run_controller(body).lines
     assert lines == ["h1 begin ok", "h2 begin fail no-target", "h3 begin fail no-target", "h1 end ok"]
@@ -136,7 +136,7 @@ def test_undo_takes_the_last_one_or_the_one_that_is_named() -> None:
         assert (await steering.execute(["undo"]))["fault"] == "h2"
         with pytest.raises(BadInput, match="No fault is active"):
             await steering.execute(["undo"])
-        assert cluster.whole
+        assert cluster.healthy
 
     run_controller(body)
 
@@ -147,7 +147,7 @@ def test_heal_also_disables_random_faults() -> None:
             await steering.execute(words.split())
         assert steering.drawn
         await steering.execute(["heal"])
-        assert cluster.whole
+        assert cluster.healthy
         assert not steering.drawn
         await steering.execute(["drawn", "on"])
         assert steering.drawn
@@ -224,7 +224,7 @@ def test_a_failed_undo_can_be_retried(words: str) -> None:
         with pytest.raises(BadInput, match="still active"):
             await steering.execute(["undo"])
         await steering.execute([words])
-        assert cluster.whole
+        assert cluster.healthy
 
     assert run_controller(body, restart=["weak"] * 8 + ["fine"]).lines[-1] == "h1 end ok"
 

@@ -12,7 +12,7 @@ import pytest
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import load_file, read_plan
-from tests.harness.whole_runs import run
+from tests.end_to_end.processes import run
 from tests.paths import ROOT, manual_page
 
 pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")

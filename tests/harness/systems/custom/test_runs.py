@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 import raftstorm
+from tests.end_to_end.processes import finish, lines, run, start, wait
 from tests.harness.systems.custom import dictionary
-from tests.harness.whole_runs import finish, lines, run, start, wait
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
 FLAGS = [f"--{name.replace('_', '-')}={value}" for name, value in dictionary.OPTIONS.items()]

@@ -30,28 +30,30 @@ class Request(NamedTuple):
 
 
 class Error(NamedTuple):
-    """etcd says no, in these words."""
+    """An error response with this message."""
 
     message: str
     status: int = 503
 
 
 class FakeEtcd:
-    """An answer is a dict (status 200), an Error, bytes (a body as it stands), CLOSE or SILENCE. The script goes on
-    over all connections; every connection is greeted the same. Instead of a script there may be a function."""
+    """Responds from a script, shared by all connections, or from a function.
+
+    A response is a dict (status 200), an Error, raw body bytes, CLOSE or SILENCE.
+    """
 
     def __init__(
         self,
         world: VirtualWorld,
-        answers: list[Any] | Callable[[Request], Any],
+        responses: list[Any] | Callable[[Request], Any],
         greeting: Any = VERSION,
         port: int = PORT,
     ) -> None:
         self.requests: list[Request] = []
         self.connections = 0
         self.greeting = greeting
-        script = iter(()) if callable(answers) else iter(answers)
-        self._answer = answers if callable(answers) else lambda request: next(script)
+        script = iter(()) if callable(responses) else iter(responses)
+        self._answer = responses if callable(responses) else lambda request: next(script)
         self._world = world
         self.server = world.listen(HOST, port, self._serve)
 
@@ -63,7 +65,7 @@ class FakeEtcd:
                 greets = request.path == "/version"
                 if not greets:
                     self.requests.append(request)
-                if not await self._say(http, connection, self.greeting if greets else self._answer(request)):
+                if not await self._respond(http, connection, self.greeting if greets else self._answer(request)):
                     return
 
     async def _request(self, http: h11.Connection, connection: Connection) -> Request | None:
@@ -81,15 +83,15 @@ class FakeEtcd:
             else:
                 return None
 
-    async def _say(self, http: h11.Connection, connection: Connection, what: Any) -> bool:
+    async def _respond(self, http: h11.Connection, connection: Connection, what: Any) -> bool:
         if what == CLOSE:
             return False
         if what == SILENCE:
             await self._world.sleep(1000)
             return False
         status = what.status if isinstance(what, Error) else 200
-        told = {"error": what.message, "message": what.message, "code": 14} if isinstance(what, Error) else what
-        body = told if isinstance(told, bytes) else json.dumps(told).encode()
+        result = {"error": what.message, "message": what.message, "code": 14} if isinstance(what, Error) else what
+        body = result if isinstance(result, bytes) else json.dumps(result).encode()
         parts = (
             h11.Response(status_code=status, headers=[("Content-Length", str(len(body)))]),
             h11.Data(data=body),
@@ -108,8 +110,8 @@ def session(world: VirtualWorld, timeout_s: float = 2.0) -> EtcdSession:
     return EtcdSession(world, node(), timeout_s=timeout_s, session="c-1")
 
 
-def ask(world: VirtualWorld, *calls: Call) -> list[Any]:
-    """What each call, one after another in one session, answered or raised."""
+def run_calls(world: VirtualWorld, *calls: Call) -> list[Any]:
+    """Make the calls in one session, and return each result or exception."""
 
     async def main() -> list[Any]:
         asking = session(world)

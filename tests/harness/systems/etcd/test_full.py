@@ -34,7 +34,7 @@ READY_S = 20.0
 
 @contextmanager
 def etcd(folder: Path, quota_bytes: int) -> Iterator[Node]:
-    """One member, which writes down every entry by itself, so that it knows at once how full it is."""
+    """A single member that commits each entry separately, so that its quota check is always current."""
     ports = Ports()
     client, peer = (ports.reserve() for _ in range(2))
     clients, peers = f"http://{HOST}:{client}", f"http://{HOST}:{peer}"
@@ -98,7 +98,7 @@ async def wait_ready(world: World, node: Node) -> None:
 
 
 async def keys(world: World, node: Node) -> set[str]:
-    """Those that there are, and of a lock the name."""
+    """Return the existing keys, with locks by their names."""
     calls = Requester(world, node, timeout_s=10.0)
     try:
         pairs = wire.messages(await calls.call(RANGE, {**wire.prefix("k"), "keys_only": True}), "kvs")

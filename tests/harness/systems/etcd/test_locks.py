@@ -9,7 +9,7 @@ import pytest
 from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd.client import EtcdSession
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.harness.systems.etcd.fake import CLOSE, SILENCE, Call, Error, FakeEtcd, ask, done, kvs, text
+from tests.harness.systems.etcd.fake import CLOSE, SILENCE, Call, Error, FakeEtcd, done, kvs, run_calls, text
 
 ACQUIRE: Call = lambda kv: kv.acquire("k")  # noqa: E731
 RELEASE: Call = lambda kv: kv.release("k", 8)  # noqa: E731
@@ -25,13 +25,13 @@ def lock_key(revision: int) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("answers", "outcome"),
+    ("responses", "outcome"),
     [
         ([LEASE, LOCKED, lock_key(8)], Response(value=8, log_index=9)),
         # Without a key, a lease holds nothing.
         ([SILENCE], (Definite, "timeout")),
         ([Error("etcdserver: request timed out")], (Definite, "etcd-timeout")),
-        # Who waits no longer gives up its lease, and is certain only if that was confirmed.
+        # A client that stops waiting revokes its lease, and the outcome is definite only if that is confirmed.
         ([LEASE, SILENCE, done(9)], (Refused, "held")),
         ([LEASE, SILENCE, GONE], (Refused, "held")),
         ([LEASE, SILENCE, SILENCE], (Indefinite, "timeout")),
@@ -39,26 +39,26 @@ def lock_key(revision: int) -> dict[str, Any]:
         ([LEASE, Error("etcdserver: leader changed"), done(9)], (Definite, "leader-changed")),
         ([LEASE, CLOSE, Error("etcdserver: request timed out")], (Indefinite, "connection-broken")),
         ([LEASE, GONE, GONE], (Definite, "lease-not-found")),
-        # The key may have been written all the same, so an error says nothing until the lease is gone.
+        # The key may have been written anyway, so an error is indeterminate until the lease is gone.
         ([LEASE, FULL, done(9)], (Definite, "no-space")),
         ([LEASE, FULL, Error("etcdserver: request timed out")], (Indefinite, "no-space")),
         ([LEASE, COMPACTED, CLOSE], (Indefinite, "compacted")),
         ([LEASE, Error("etcdserver: too many requests"), CLOSE], (Definite, "too-many-requests")),
-        # It was given the lock without being told its token.
+        # The client got the lock but not its token.
         ([LEASE, LOCKED, SILENCE, done(9)], (Definite, "timeout")),
         ([LEASE, LOCKED, SILENCE, SILENCE], (Indefinite, "timeout")),
         ([LEASE, LOCKED, Error("etcdserver: too many requests"), CLOSE], (Indefinite, "too-many-requests")),
         ([LEASE, LOCKED, done(9)], (Refused, "not-held")),
     ],
 )
-def test_acquire(answers: list[Any], outcome: Any) -> None:
+def test_acquire(responses: list[Any], outcome: Any) -> None:
     world = VirtualWorld()
-    FakeEtcd(world, answers)
-    assert ask(world, ACQUIRE) == [outcome]
+    FakeEtcd(world, responses)
+    assert run_calls(world, ACQUIRE) == [outcome]
 
 
 @pytest.mark.parametrize(
-    ("answers", "outcome"),
+    ("responses", "outcome"),
     [
         ([lock_key(8), done(10, succeeded=True)], Response(value=8, log_index=10)),
         ([lock_key(8), done(10)], (Refused, "not-held")),
@@ -68,14 +68,14 @@ def test_acquire(answers: list[Any], outcome: Any) -> None:
         ([lock_key(8), SILENCE], (Indefinite, "timeout")),
     ],
 )
-def test_release(answers: list[Any], outcome: Any) -> None:
+def test_release(responses: list[Any], outcome: Any) -> None:
     world = VirtualWorld()
-    FakeEtcd(world, answers)
-    assert ask(world, RELEASE) == [outcome]
+    FakeEtcd(world, responses)
+    assert run_calls(world, RELEASE) == [outcome]
 
 
 @pytest.mark.parametrize(
-    ("call", "answers"),
+    ("call", "responses"),
     [
         (ACQUIRE, [LEASE, FULL, SILENCE]),
         (ACQUIRE, [LEASE, SILENCE, CLOSE]),
@@ -83,9 +83,9 @@ def test_release(answers: list[Any], outcome: Any) -> None:
         (RELEASE, [lock_key(8), SILENCE]),
     ],
 )
-def test_an_orphaned_lease_is_revoked_after_the_session_closes(call: Call, answers: list[Any]) -> None:
+def test_an_orphaned_lease_is_revoked_after_the_session_closes(call: Call, responses: list[Any]) -> None:
     world = VirtualWorld()
-    etcd = FakeEtcd(world, [*answers, Error("etcdserver: no leader"), CLOSE, done(9)])
+    etcd = FakeEtcd(world, [*responses, Error("etcdserver: no leader"), CLOSE, done(9)])
 
     async def close_and_wait(kv: EtcdSession) -> Response:
         with pytest.raises(Indefinite):
@@ -94,8 +94,8 @@ def test_an_orphaned_lease_is_revoked_after_the_session_closes(call: Call, answe
         await world.sleep(30)
         return Response()
 
-    assert ask(world, close_and_wait) == [Response()]
-    assert etcd.requests[len(answers) :] == [("/v3/lease/revoke", {"ID": "123"})] * 3
+    assert run_calls(world, close_and_wait) == [Response()]
+    assert etcd.requests[len(responses) :] == [("/v3/lease/revoke", {"ID": "123"})] * 3
 
 
 def test_an_acquire_that_is_cancelled_holds_nothing() -> None:
@@ -109,7 +109,7 @@ def test_an_acquire_that_is_cancelled_holds_nothing() -> None:
         await world.sleep(1)
         return Response()
 
-    assert ask(world, cancel) == [Response()]
+    assert run_calls(world, cancel) == [Response()]
     assert etcd.requests[-1] == ("/v3/lease/revoke", {"ID": "123"})
 
 
@@ -117,7 +117,7 @@ def test_an_acquire_that_is_cancelled_holds_nothing() -> None:
 def test_the_ttl_is_rounded_up(seconds: float, ttl: str) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [LEASE, LOCKED, lock_key(8)])
-    ask(world, lambda kv: kv.acquire_for("k", seconds))
+    run_calls(world, lambda kv: kv.acquire_for("k", seconds))
     assert etcd.requests[0] == ("/v3/lease/grant", {"TTL": ttl})
     assert etcd.requests[1] == ("/v3/lock/lock", {"name": text("k"), "lease": "123"})
 
@@ -130,16 +130,16 @@ def test_a_hold_is_kept_alive_until_it_is_released_or_its_session_closed(ends: s
     etcd = FakeEtcd(world, [LEASE, LOCKED, lock_key(8), kept, Error("etcdserver: no leader"), kept, *end])
 
     async def hold(kv: EtcdSession) -> Response:
-        answer = await kv.acquire_kept("k", 3.0)
+        response = await kv.acquire_kept("k", 3.0)
         await world.sleep(3.5)
         if ends == "release":
             await kv.release("k", 8)
         else:
             kv.close()
         await world.sleep(30)
-        return answer
+        return response
 
-    assert ask(world, hold) == [Response(value=8, log_index=9)]
+    assert run_calls(world, hold) == [Response(value=8, log_index=9)]
     assert [request for request in etcd.requests if request.path.endswith("keepalive")] == [
         ("/v3/lease/keepalive", {"ID": "123"})
     ] * 3

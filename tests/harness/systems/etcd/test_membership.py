@@ -32,49 +32,52 @@ BEHIND = Error("etcdserver: can only promote a learner member which is in sync w
 
 
 class Members:
-    """`Newcomers` too. `troubles`: what is said to the next calls of a path, instead of doing what they ask for."""
+    """A model of an etcd cluster, and its `MemberLifecycle`.
+
+    `failures` lists the errors for the next calls of each path.
+    """
 
     def __init__(self) -> None:
         self.world = VirtualWorld()
         self.nodes = [Node(name, HOST, PORT + n, f"10.0.0.{n}:7000", None) for n, name in enumerate(NAMES)]  # type: ignore[arg-type]
         self.ids = {name: n for n, name in enumerate(NAMES, 1)}
-        """Of those that are members."""
+        """The ids of the current members."""
         self.learner: str | None = None
         self.leader: str | None = "n1"
         self.runs = dict(self.ids)
-        """Node -> the member that its server is."""
+        """The member id under which each node's server runs."""
         self.joined: list[tuple[str, list[str]]] = []
         self.asked: list[str] = []
-        self.troubles: dict[str, list[Any]] = {}
+        self.failures: dict[str, list[Any]] = {}
         self.starts_s = 0.0
         self._new_ids = count(100)
         for node in self.nodes:
-            FakeEtcd(self.world, self.answer, port=node.port)
+            FakeEtcd(self.world, self.respond, port=node.port)
         self.membership = EtcdMembership(self.world, self.nodes, self)
 
     def run(self, work: Coroutine[Any, Any, Evidence]) -> Evidence:
         return self.world.run(work)
 
-    # What etcd does
+    # etcd's API
 
-    def answer(self, request: Request) -> Any:
-        told, path = request.body, request.path
+    def respond(self, request: Request) -> Any:
+        result, path = request.body, request.path
         self.asked += [path] if path not in (DELETE, MEMBERS) else []
-        if self.troubles.get(path):
-            return self.troubles[path].pop(0)
+        if self.failures.get(path):
+            return self.failures[path].pop(0)
         named = {member: name for name, member in self.ids.items()}
         if path == ADD:
-            assert told["isLearner"]
+            assert result["isLearner"]
             assert self.learner is None
-            self.learner = next(node.name for node in self.nodes if [peer_url(node)] == told["peerURLs"])
+            self.learner = next(node.name for node in self.nodes if [peer_url(node)] == result["peerURLs"])
             self.ids[self.learner] = next(self._new_ids)
         elif path == REMOVE:
-            self._remove(named[int(told["ID"])])
+            self._remove(named[int(result["ID"])])
         elif path == PROMOTE:
-            assert self.runs[named[int(told["ID"])]] == int(told["ID"])
+            assert self.runs[named[int(result["ID"])]] == int(result["ID"])
             self.learner = None
         elif path == TRANSFER:
-            self.leader = named[int(told["targetID"])]
+            self.leader = named[int(result["targetID"])]
         return done(1, members=[self._member(node) for node in self.nodes if node.name in self.ids])
 
     def _remove(self, name: str) -> None:
@@ -90,15 +93,15 @@ class Members:
         learns = {"isLearner": True} if node.name == self.learner else {}
         return {"ID": str(self.ids[node.name]), "peerURLs": [peer_url(node)], **learns}
 
-    # What is done on nodes
+    # MemberLifecycle
 
     async def renew(self, node: Node, members: Sequence[Node]) -> None:
         self.joined.append((node.name, [member.name for member in members]))
         self.runs[node.name] = 0
 
     async def start(self, node: Node) -> int:
-        if self.troubles.get("start"):
-            raise self.troubles["start"].pop(0)
+        if self.failures.get("start"):
+            raise self.failures["start"].pop(0)
         await self.world.sleep(self.starts_s)
         self.runs[node.name] = self.runs[node.name] or self.ids[node.name]
         return 71
@@ -132,7 +135,7 @@ def test_a_removed_node_rejoins_as_a_new_member(name: str) -> None:
 
 
 def test_one_by_one_until_one_is_left() -> None:
-    """The leader goes last, and hands over to the one that stays."""
+    """The leader goes last, after transferring leadership to the remaining member."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n1", "n2"])))
     assert cluster.asked == [REMOVE, TRANSFER, REMOVE]
@@ -144,11 +147,11 @@ def test_one_by_one_until_one_is_left() -> None:
 def test_the_last_voter_stays_until_another_is_promoted() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n3"])))
-    cluster.troubles[PROMOTE] = [BEHIND] * 999
+    cluster.failures[PROMOTE] = [BEHIND] * 999
     assert "learner-behind" in str(cluster.run(cluster.membership.restore("f1")).reason)
     assert cluster.learner == "n3"
     assert "learner-behind" in str(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])).reason)
-    del cluster.troubles[PROMOTE]
+    del cluster.failures[PROMOTE]
     effective(cluster.run(cluster.membership.remove("f2", ["n1", "n2"])))
     assert (list(cluster.ids), cluster.leader) == (["n3"], "n3")
 
@@ -163,19 +166,19 @@ def test_overlapping_removals_must_both_end() -> None:
 
 
 def test_an_indeterminate_removal_is_completed() -> None:
-    """It could happen later, when nobody expects it."""
+    """Otherwise it could take effect unexpectedly later."""
     cluster = Members()
-    cluster.troubles[REMOVE] = [SILENCE] * 20
+    cluster.failures[REMOVE] = [SILENCE] * 20
     assert "timeout" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).reason)
     assert cluster.ids["n2"] == 2
-    del cluster.troubles[REMOVE]
+    del cluster.failures[REMOVE]
     effective(cluster.run(cluster.membership.restore("f1")))
     assert cluster.ids["n2"] == 100
 
 
 def test_a_refused_removal_changes_nothing() -> None:
     cluster = Members()
-    cluster.troubles[REMOVE] = [Error("raft proposal dropped")] * 999
+    cluster.failures[REMOVE] = [Error("raft proposal dropped")] * 999
     assert "proposal-dropped" in str(cluster.run(cluster.membership.remove("f1", ["n2"])).reason)
     effective(cluster.run(cluster.membership.restore("f1")))
     assert (cluster.ids["n2"], cluster.joined) == (2, [])
@@ -184,16 +187,16 @@ def test_a_refused_removal_changes_nothing() -> None:
 def test_a_newcomer_that_has_to_catch_up() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
-    cluster.troubles[PROMOTE] = [BEHIND] * 3
+    cluster.failures[PROMOTE] = [BEHIND] * 3
     effective(cluster.run(cluster.membership.restore("f1")))
     assert (cluster.ids["n2"], cluster.joined) == (100, [("n2", list(NAMES))])
 
 
 def test_slow_server_starts() -> None:
-    """Patience is for when nothing is done: a server's start alone may take longer."""
+    """The timeout applies only without progress, since a start alone may take longer."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
-    cluster.troubles[PROMOTE], cluster.starts_s = [BEHIND] * 3, PROGRESS_TIMEOUT_S + 1
+    cluster.failures[PROMOTE], cluster.starts_s = [BEHIND] * 3, PROGRESS_TIMEOUT_S + 1
     effective(cluster.run(cluster.membership.restore("f1")))
     assert cluster.joined == [("n2", list(NAMES))]
 
@@ -201,15 +204,15 @@ def test_slow_server_starts() -> None:
 def test_learners_that_keep_exiting_are_abandoned() -> None:
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
-    cluster.troubles["start"] = [ServerEnded("n2", "member count is unequal")] * 10_000
+    cluster.failures["start"] = [ServerEnded("n2", "member count is unequal")] * 10_000
     assert "not yet" in str(cluster.run(cluster.membership.restore("f1")).reason)
 
 
 def test_a_learner_that_exits_is_added_again() -> None:
-    """Whom it asked had not heard of it yet."""
+    """It received a stale member list."""
     cluster = Members()
     effective(cluster.run(cluster.membership.remove("f1", ["n2"])))
-    cluster.troubles["start"] = [ServerEnded("n2", "member count is unequal")] * 2
+    cluster.failures["start"] = [ServerEnded("n2", "member count is unequal")] * 2
     effective(cluster.run(cluster.membership.restore("f1")))
     assert (cluster.ids["n2"], cluster.joined) == (102, [("n2", list(NAMES))] * 3)
 

@@ -8,7 +8,7 @@ from shutil import which
 
 import pytest
 
-from tests.harness.whole_runs import run
+from tests.end_to_end.processes import run
 
 pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 

@@ -18,11 +18,11 @@ from tests.harness.systems.etcd.fake import (
     Call,
     Error,
     FakeEtcd,
-    ask,
     done,
     kvs,
     pair,
     ranges,
+    run_calls,
     text,
 )
 
@@ -35,7 +35,7 @@ TXN: Call = lambda kv: kv.transact([["r", "k", None], ["append", "l", 3]])  # no
 
 
 @pytest.mark.parametrize(
-    ("call", "answer", "outcome"),
+    ("call", "response", "outcome"),
     [
         (WRITE, done(12), Response(value=5, log_index=12)),
         (READ, done(7), Response(value=None, log_index=7)),
@@ -48,7 +48,7 @@ TXN: Call = lambda kv: kv.transact([["r", "k", None], ["append", "l", 3]])  # no
             Response(value=4, matched=False, log_index=13),
         ),
         (CAS, done(13, responses=[{"response_range": {}}]), Response(value=None, matched=False, log_index=13)),
-        # Answers that make no sense.
+        # Malformed responses.
         (WRITE, {}, (Indefinite, "malformed-answer")),
         (WRITE, {"header": {"revision": "x"}}, (Indefinite, "malformed-answer")),
         (WRITE, b"no JSON", (Indefinite, "malformed-answer")),
@@ -58,19 +58,19 @@ TXN: Call = lambda kv: kv.transact([["r", "k", None], ["append", "l", 3]])  # no
         (READ, done(7, kvs={}), (Indefinite, "malformed-answer")),
         (READ, done(7, **kvs({"key": text("k"), "value": "%"})), (Indefinite, "malformed-answer")),
         (READ, done(7, **kvs(pair("k", "1"), pair("k", "2"))), (Indefinite, "malformed-answer")),
-        # After sending, silence and broken connections say nothing.
+        # After sending, timeouts and disconnects are indeterminate.
         (WRITE, CLOSE, (Indefinite, "connection-broken")),
         (WRITE, SILENCE, (Indefinite, "timeout")),
         (READ, SILENCE, (Indefinite, "timeout")),
-        # An error that nobody knows is not definite, whatever its status.
+        # An unknown error is indeterminate, whatever its status.
         (WRITE, Error("etcdserver: something new", 400), (Indefinite, "unknown-error: etcdserver: something new")),
         (WRITE, Error("", 500), (Indefinite, "unknown-error: ")),
     ],
 )
-def test_responses(call: Call, answer: Any, outcome: Any) -> None:
+def test_responses(call: Call, response: Any, outcome: Any) -> None:
     world = VirtualWorld()
-    FakeEtcd(world, [answer])
-    assert ask(world, call) == [outcome]
+    FakeEtcd(world, [response])
+    assert run_calls(world, call) == [outcome]
 
 
 @pytest.mark.parametrize("message", CLASSIFICATIONS)
@@ -79,7 +79,7 @@ def test_every_error_of_the_table(call: Call, message: str) -> None:
     world = VirtualWorld()
     FakeEtcd(world, [Error(message)])
     reason, kind = CLASSIFICATIONS[message]
-    assert ask(world, call) == [(kind, reason)]
+    assert run_calls(world, call) == [(kind, reason)]
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,7 @@ def test_every_error_of_the_table(call: Call, message: str) -> None:
     ],
 )
 def test_key_error_classifications(message: str, definite: bool) -> None:
-    """Each was looked up in etcd's source: whether it can be said after a proposal was handed to raft."""
+    """etcd's source shows whether each can occur after a proposal was passed to Raft."""
     assert issubclass(CLASSIFICATIONS[message].kind, Definite) is definite
 
 
@@ -114,49 +114,48 @@ def test_key_error_classifications(message: str, definite: bool) -> None:
 def test_failures_before_the_handshake_are_definite(greeting: Any, reason: str) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [], greeting)
-    assert ask(world, WRITE) == [(Definite, reason)]
+    assert run_calls(world, WRITE) == [(Definite, reason)]
     assert etcd.requests == []
 
 
 def test_connection_refused() -> None:
-    assert ask(VirtualWorld(), WRITE) == [(Definite, "connection-refused")]
+    assert run_calls(VirtualWorld(), WRITE) == [(Definite, "connection-refused")]
 
 
-def test_a_connection_that_died_meanwhile_was_not_used() -> None:
-    """The session knows that it is broken, sends nothing over it, and dials anew."""
+def test_broken_connection_is_replaced_before_sending() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(2), done(3)])
 
     async def write_and_crash(kv: EtcdSession) -> Response:
-        answer = await kv.write("k", 5)
+        response = await kv.write("k", 5)
         etcd.server.close()
         etcd.server = world.listen(HOST, PORT, etcd._serve)
         await world.sleep(1)
-        return answer
+        return response
 
-    assert ask(world, write_and_crash, WRITE) == [Response(value=5, log_index=2), Response(value=5, log_index=3)]
+    assert run_calls(world, write_and_crash, WRITE) == [Response(value=5, log_index=2), Response(value=5, log_index=3)]
     assert etcd.connections == 2
 
 
 def test_reconnects_after_a_timeout() -> None:
-    """Or it would take the late answer for its own."""
+    """Otherwise the late response would be matched to the next request."""
     world = VirtualWorld()
     etcd = FakeEtcd(world, [SILENCE, done(9)])
-    assert ask(world, WRITE, WRITE) == [(Indefinite, "timeout"), Response(value=5, log_index=9)]
+    assert run_calls(world, WRITE, WRITE) == [(Indefinite, "timeout"), Response(value=5, log_index=9)]
     assert etcd.connections == 2
 
 
 def test_one_connection_serves_many_calls() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(2), Error("etcdserver: leader changed"), done(3)])
-    ask(world, WRITE, WRITE, WRITE)
+    run_calls(world, WRITE, WRITE, WRITE)
     assert (etcd.connections, len(etcd.requests)) == (1, 3)
 
 
 def test_nothing_is_sent_twice() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [CLOSE, Error("etcdserver: request timed out"), SILENCE])
-    ask(world, WRITE, WRITE, WRITE)
+    run_calls(world, WRITE, WRITE, WRITE)
     assert len(etcd.requests) == 3
 
 
@@ -164,7 +163,7 @@ def test_nothing_is_sent_twice() -> None:
 def test_read_requests(call: Call, local: bool) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(9)])
-    ask(world, call)
+    run_calls(world, call)
     [request] = etcd.requests
     assert request == ("/v3/kv/range", {"key": text("k"), "serializable": local})
 
@@ -172,20 +171,20 @@ def test_read_requests(call: Call, local: bool) -> None:
 def test_a_sequential_read_waits_for_what_the_client_has_seen() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(5), done(6), done(7, **kvs(pair("k", "1")))])
-    assert ask(world, SEQUENTIAL) == [Response(value=1, log_index=7)]
+    assert run_calls(world, SEQUENTIAL) == [Response(value=1, log_index=7)]
     assert len(etcd.requests) == 3
 
 
 def test_a_lagging_node_fails_the_read() -> None:
     world = VirtualWorld()
     FakeEtcd(world, [done(5)] * 1000)
-    assert ask(world, SEQUENTIAL) == [(Definite, "not-caught-up")]
+    assert run_calls(world, SEQUENTIAL) == [(Definite, "not-caught-up")]
 
 
 def test_a_mode_that_etcd_does_not_have() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [])
-    assert ask(world, lambda kv: kv.read("k", mode="lease")) == [(Definite, "no-such-read-mode")]
+    assert run_calls(world, lambda kv: kv.read("k", mode="lease")) == [(Definite, "no-such-read-mode")]
     assert etcd.requests == []
 
 
@@ -197,7 +196,7 @@ BEFORE = ranges(8, kvs(pair("k", "4", 5)), {})
 def test_a_transaction_reads_and_writes_if_nothing_has_changed() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [BEFORE, done(9, succeeded=True)])
-    assert ask(world, TXN) == [Response(value=[["r", "k", 4], ["append", "l", 3]], log_index=9)]
+    assert run_calls(world, TXN) == [Response(value=[["r", "k", 4], ["append", "l", 3]], log_index=9)]
     assert etcd.requests[1].body == {
         "compare": [
             {"key": text("k"), "target": "MOD", "result": "EQUAL", "mod_revision": "5"},
@@ -208,36 +207,38 @@ def test_a_transaction_reads_and_writes_if_nothing_has_changed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answers", "outcome"),
+    ("responses", "outcome"),
     [
         ([BEFORE, done(9)], (Refused, "conflict")),
         ([BEFORE, SILENCE], (Indefinite, "timeout")),
         ([BEFORE, Error("etcdserver: request timed out")], (Indefinite, "etcd-timeout")),
-        # While it reads, nothing has been written.
+        # Nothing has been written during the read phase.
         ([SILENCE], (Definite, "timeout")),
         ([CLOSE], (Definite, "connection-broken")),
         ([Error("etcdserver: leader changed")], (Definite, "leader-changed")),
         ([ranges(8)], (Definite, "malformed-answer")),
     ],
 )
-def test_failed_transactions(answers: list[Any], outcome: Any) -> None:
+def test_failed_transactions(responses: list[Any], outcome: Any) -> None:
     world = VirtualWorld()
-    FakeEtcd(world, answers)
-    assert ask(world, TXN) == [outcome]
+    FakeEtcd(world, responses)
+    assert run_calls(world, TXN) == [outcome]
 
 
 def test_a_read_only_transaction_is_one_request() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [ranges(8, kvs(pair("k", "4")), {})])
     steps = [["r", "k", None], ["r", "l", None]]
-    assert ask(world, lambda kv: kv.transact(steps)) == [Response(value=[["r", "k", 4], ["r", "l", None]], log_index=8)]
+    assert run_calls(world, lambda kv: kv.transact(steps)) == [
+        Response(value=[["r", "k", 4], ["r", "l", None]], log_index=8)
+    ]
     assert len(etcd.requests) == 1
 
 
 def test_blind_writes_read_nothing() -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(9, succeeded=True)])
-    ask(world, lambda kv: kv.transact([["w", "k", 1], ["r", "k", None], ["w", "k", 2]]))
+    run_calls(world, lambda kv: kv.transact([["w", "k", 1], ["r", "k", None], ["w", "k", 2]]))
     [request] = etcd.requests
     assert request.body["success"] == [{"request_put": {"key": text("k"), "value": text("2")}}]
 
@@ -255,16 +256,16 @@ def test_blind_writes_read_nothing() -> None:
 def test_sets_are_keys_below_a_key(call: Call, request_: Any) -> None:
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(9)])
-    ask(world, call)
+    run_calls(world, call)
     assert etcd.requests == [request_]
 
 
-def test_an_element_is_added_on_a_condition_that_all_keys_meet() -> None:
-    """A comparison of the whole store takes time while it is applied, and that is what it is for."""
+def test_set_add_compares_all_keys() -> None:
+    """The comparison deliberately makes applying the entry slow."""
     world = VirtualWorld()
     etcd = FakeEtcd(world, [done(9, succeeded=True), done(9)])
     add: Call = lambda kv: kv.set_add("s", 3)  # noqa: E731
-    assert ask(world, add, add) == [Response(value=3, log_index=9), (Refused, "condition-failed")]
+    assert run_calls(world, add, add) == [Response(value=3, log_index=9), (Refused, "condition-failed")]
     [compared] = etcd.requests[0].body["compare"]
     assert (compared["key"], compared["range_end"], compared["result"]) == (text("\0"), text("\0"), "LESS")
     assert etcd.requests[0].body["success"] == [{"request_put": {"key": text("s/3"), "value": text("3")}}]

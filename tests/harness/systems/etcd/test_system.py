@@ -40,21 +40,21 @@ def nodes() -> list[Node]:
 
 
 def test_configuration_lists_all_members() -> None:
-    told = configuration(nodes()[1], nodes())
-    assert told["name"] == "n2"
-    assert told["initial-cluster"] == "n1=http://10.0.0.1:7000,n2=http://10.0.0.2:7000"
-    assert told["initial-advertise-peer-urls"] == "http://10.0.0.2:7000"
-    assert told["listen-client-urls"] == "http://0.0.0.0:8000"
-    assert told["enable-grpc-gateway"] is True
+    raft_status = configuration(nodes()[1], nodes())
+    assert raft_status["name"] == "n2"
+    assert raft_status["initial-cluster"] == "n1=http://10.0.0.1:7000,n2=http://10.0.0.2:7000"
+    assert raft_status["initial-advertise-peer-urls"] == "http://10.0.0.2:7000"
+    assert raft_status["listen-client-urls"] == "http://0.0.0.0:8000"
+    assert raft_status["enable-grpc-gateway"] is True
 
 
 def test_configuration_follows_the_layout() -> None:
     layout = under("/somewhere/n1", listen="127.0.0.5", client_port=8101, peer_port=7101)
     one = Node("n1", "127.0.0.1", 8101, "127.0.0.9:7201", FakeControl(), layout)
-    told = configuration(one, [one])
-    assert told["data-dir"] == "/somewhere/n1/data/etcd"
-    assert told["listen-peer-urls"] == "http://127.0.0.5:7101"
-    assert told["initial-advertise-peer-urls"] == "http://127.0.0.9:7201"
+    raft_status = configuration(one, [one])
+    assert raft_status["data-dir"] == "/somewhere/n1/data/etcd"
+    assert raft_status["listen-peer-urls"] == "http://127.0.0.5:7101"
+    assert raft_status["initial-advertise-peer-urls"] == "http://127.0.0.9:7201"
 
 
 def test_installing_and_starting() -> None:
@@ -72,18 +72,18 @@ def test_installing_and_starting() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "sentence"),
+    ("options", "message"),
     [
         ({"source": "/tmp"}, "--system etcd does not support --node-source"),
         ({"bug": "lies"}, "no bug of etcd named 'lies'"),
     ],
 )
-def test_options_that_etcd_does_not_have(options: dict[str, Any], sentence: str) -> None:
-    with pytest.raises(BadInput, match=sentence):
+def test_options_that_etcd_does_not_have(options: dict[str, Any], message: str) -> None:
+    with pytest.raises(BadInput, match=message):
         SYSTEM.check(options)
 
 
-def told(state: str, leader: str) -> dict[str, Any]:
+def raft_status(state: str, leader: str) -> dict[str, Any]:
     raft = {"id": "b", "term": 4, "commit": 9, "lead": leader, "raftState": f"State{state}", "applied": 8}
     return {"cmdline": ["etcd"], "raft.status": raft}
 
@@ -92,21 +92,21 @@ MEMBERS = {"members": [{"ID": "11", "name": "n1"}, {"ID": "22", "name": "n2"}, {
 
 
 @pytest.mark.parametrize(
-    ("answers", "status"),
+    ("responses", "status"),
     [
-        ([told("Leader", "b"), MEMBERS], ("leader", "n1")),
-        ([told("Follower", "16"), MEMBERS], ("follower", "n2")),
-        ([told("Candidate", "0"), MEMBERS], ("candidate", None)),
-        ([told("Follower", "21"), MEMBERS], ("follower", None)),
-        ([told("Follower", "16"), Error("etcdserver: rpc not supported for learner")], ("follower", None)),
+        ([raft_status("Leader", "b"), MEMBERS], ("leader", "n1")),
+        ([raft_status("Follower", "16"), MEMBERS], ("follower", "n2")),
+        ([raft_status("Candidate", "0"), MEMBERS], ("candidate", None)),
+        ([raft_status("Follower", "21"), MEMBERS], ("follower", None)),
+        ([raft_status("Follower", "16"), Error("etcdserver: rpc not supported for learner")], ("follower", None)),
         ([Error("not found", 404)], None),
         ([SILENCE], None),
         ([{}, MEMBERS], None),
     ],
 )
-def test_status(answers: list[Any], status: tuple[str, str | None] | None) -> None:
+def test_status(responses: list[Any], status: tuple[str, str | None] | None) -> None:
     world = VirtualWorld()
-    FakeEtcd(world, answers)
+    FakeEtcd(world, responses)
 
     async def main() -> Status | None:
         return await SYSTEM.status(world, node(), timeout_s=1.0)

@@ -28,8 +28,11 @@ def put(*events: tuple[int, str, int]) -> dict[str, Any]:
 
 
 class FakeStreams:
-    """Every connection that asks for a watch is told the next script: messages, each in two pieces, numbers to wait so
-    many seconds, ENDS. What asks for a range is told `newest`."""
+    """Serves each watch from the next script, whose items are messages (sent in two chunks), delays in seconds, or
+    ENDS.
+
+    Range requests return `newest`.
+    """
 
     def __init__(self, world: VirtualWorld, scripts: list[list[Any]], newest: Any = None) -> None:
         self.asked: list[Any] = []
@@ -44,7 +47,7 @@ class FakeStreams:
             while True:
                 path, body = await self._request(http, connection)
                 if path != "/v3/watch":
-                    self._say(http, connection, VERSION if path == "/version" else self._newest)
+                    self._respond(http, connection, VERSION if path == "/version" else self._newest)
                     continue
                 self.asked.append(json.loads(body)["create_request"])
                 await self._stream(http, connection, next(self._scripts))
@@ -61,8 +64,8 @@ class FakeStreams:
                 body += bytes(event.data)
         return path, body
 
-    def _say(self, http: h11.Connection, connection: Connection, answer: Any) -> None:
-        body = json.dumps(answer).encode()
+    def _respond(self, http: h11.Connection, connection: Connection, response: Any) -> None:
+        body = json.dumps(response).encode()
         head = h11.Response(status_code=200, headers=[("Content-Length", str(len(body)))])
         connection.send(b"".join(http.send(part) or b"" for part in (head, h11.Data(data=body), h11.EndOfMessage())))
         http.start_next_cycle()
@@ -81,18 +84,18 @@ class FakeStreams:
 
 
 def watch(world: VirtualWorld, *afters: int) -> list[Any]:
-    """What each call, one after another in one session, answered or raised."""
+    """Make the calls in one session, and return each result or exception."""
 
     async def main() -> list[Any]:
         asking: EtcdSession = session(world)
-        told: list[Any] = []
+        result: list[Any] = []
         for after in afters:
             try:
-                told.append((await asking.watch("w/", after=after, seconds=0.5)).value)
+                result.append((await asking.watch("w/", after=after, seconds=0.5)).value)
             except (Definite, Indefinite) as error:
-                told.append((type(error), str(error)))
+                result.append((type(error), str(error)))
         asking.close()
-        return told
+        return result
 
     return world.run(main())
 
@@ -115,7 +118,7 @@ def test_another_revision_is_another_stream() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7))], [CREATED, put((2, "w/0", 6), (3, "w/0", 7))]])
     assert watch(world, 2, 1) == [[[3, "w/0", 7]], [[2, "w/0", 6], [3, "w/0", 7]]]
-    assert [asked["start_revision"] for asked in streams.asked] == ["3", "2"]
+    assert [requested["start_revision"] for requested in streams.asked] == ["3", "2"]
 
 
 def test_events_before_a_disconnect_are_returned() -> None:
@@ -140,8 +143,8 @@ def test_events_before_a_disconnect_are_returned() -> None:
 def test_stream_errors(message: Any, kind: type) -> None:
     world = VirtualWorld()
     FakeStreams(world, [[message], [CREATED, put((3, "w/0", 7))]])
-    said, after = watch(world, 0, 0)
-    assert said[0] is kind
+    output, after = watch(world, 0, 0)
+    assert output[0] is kind
     assert after == [[3, "w/0", 7]]
 
 
@@ -150,7 +153,7 @@ def test_connection_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("newest", "script", "answer"),
+    ("newest", "script", "response"),
     [
         (done(9), [CREATED], Response(value=[])),
         (
@@ -161,7 +164,7 @@ def test_connection_refused() -> None:
         (done(9, **kvs({"key": text("w/0"), "mod_revision": "5"})), [CREATED, put((3, "w/0", 7))], "not-caught-up"),
     ],
 )
-def test_to_the_newest(newest: Any, script: list[Any], answer: Any) -> None:
+def test_to_the_newest(newest: Any, script: list[Any], response: Any) -> None:
     world = VirtualWorld()
     FakeStreams(world, [script], newest)
 
@@ -171,4 +174,4 @@ def test_to_the_newest(newest: Any, script: list[Any], answer: Any) -> None:
         except Definite as error:
             return str(error)
 
-    assert world.run(main()) == answer
+    assert world.run(main()) == response

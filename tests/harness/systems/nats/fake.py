@@ -26,7 +26,7 @@ class Request(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """With headers: messages that come from a stream directly, and statuses."""
+    """A reply with headers, as used for direct gets and statuses."""
 
     headers: Mapping[str, object]
     body: bytes = b""
@@ -34,13 +34,15 @@ class Reply(NamedTuple):
 
 
 class FakeNats:
-    """An answer is a dict, a Reply or several of them, CLOSE or SILENCE. `stream`: what is said to whoever looks for
-    the stream; the last of it always."""
+    """Responds from a script of dicts, one or more Replies, CLOSE or SILENCE.
 
-    def __init__(self, world: VirtualWorld, answers: list[Any], stream: list[Any] | None = None) -> None:
+    `stream` lists the responses to stream lookups, and its last one repeats.
+    """
+
+    def __init__(self, world: VirtualWorld, responses: list[Any], stream: list[Any] | None = None) -> None:
         self.requests: list[Request] = []
         self.greeted = 0
-        self._answers = iter(answers)
+        self._answers = iter(responses)
         self._stream = stream or [KNOWN]
         self._world = world
         self._received = b""
@@ -59,7 +61,7 @@ class FakeNats:
                     content = await self._take(connection, int(words[-1]) + 2)
                     head = int(words[-2]) if words[0] == b"HPUB" else 0
                     request = Request(words[1].decode(), content[:head].decode(), content[head:-2])
-                    if not await self._say(connection, words[2], request):
+                    if not await self._respond(connection, words[2], request):
                         return
 
     async def _take(self, connection: Connection, size: int | None = None) -> bytes:
@@ -69,19 +71,19 @@ class FakeNats:
         taken, self._received = self._received[:end], self._received[end:]
         return taken
 
-    async def _say(self, connection: Connection, inbox: bytes, request: Request) -> bool:
+    async def _respond(self, connection: Connection, inbox: bytes, request: Request) -> bool:
         looks = request.subject.startswith(("$JS.API.STREAM.INFO", "$JS.API.STREAM.CREATE"))
         if looks:
-            answer = self._stream.pop(0) if len(self._stream) > 1 else self._stream[0]
+            response = self._stream.pop(0) if len(self._stream) > 1 else self._stream[0]
         else:
             self.requests.append(request)
-            answer = next(self._answers)
-        if answer == CLOSE:
+            response = next(self._answers)
+        if response == CLOSE:
             return False
-        if answer == SILENCE:
+        if response == SILENCE:
             await self._world.sleep(1000)
             return False
-        for reply in answer if isinstance(answer, list) else [answer]:
+        for reply in response if isinstance(response, list) else [response]:
             connection.send(_message(inbox, reply))
         return True
 
@@ -122,8 +124,8 @@ def node(block: bytes = b"", version: str = "2.15.1") -> Node:
     return Node(name="n1", host=HOST, port=PORT, peer_address="10.0.0.1:7000", control=FakeControl(block, version))
 
 
-def ask(world: VirtualWorld, *calls: Call) -> list[Any]:
-    """What each call, one after another in one session, answered or raised."""
+def run_calls(world: VirtualWorld, *calls: Call) -> list[Any]:
+    """Make the calls in one session, and return each result or exception."""
 
     async def main() -> list[Any]:
         session = NatsSession(world, node(), timeout_s=2.0, session="c-1", replicas=3)

@@ -20,17 +20,17 @@ from raftstorm.harness.systems.nats import SYNCED, SYSTEM
 from raftstorm.harness.systems.nats.message_store import parse_blocks
 from raftstorm.harness.systems.nats.system import configuration
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.end_to_end.processes import run
 from tests.harness.systems.nats.fake import SILENCE, FakeNats, Reply, node, record
-from tests.harness.whole_runs import run
 
 NODES = [Node(f"n{n}", "127.0.0.1", 32000 + n, f"10.0.0.{n}:7000", None) for n in (1, 2, 3)]  # type: ignore[arg-type]
 
 
 def test_servers_advertise_their_peer_addresses() -> None:
-    told = json.loads(configuration(NODES[1], NODES, None))
-    assert told["cluster"]["advertise"] == "10.0.0.2:7000"
-    assert told["cluster"]["routes"] == ["nats://10.0.0.1:7000", "nats://10.0.0.3:7000"]
-    assert "sync_interval" not in told["jetstream"]
+    result = json.loads(configuration(NODES[1], NODES, None))
+    assert result["cluster"]["advertise"] == "10.0.0.2:7000"
+    assert result["cluster"]["routes"] == ["nats://10.0.0.1:7000", "nats://10.0.0.3:7000"]
+    assert "sync_interval" not in result["jetstream"]
     assert json.loads(configuration(NODES[1], NODES, "always"))["jetstream"]["sync_interval"] == "always"
 
 
@@ -62,7 +62,7 @@ def groups(account: str, name: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("answers", "status", "state"),
+    ("responses", "status", "state"),
     [
         ([servers(STREAM), groups("CLIENTS", "S-R3")], (4, "follower", "n2", 12, 11), HELD),
         ([servers(), groups("SYS", "_meta_")], (4, "follower", "n2", 12, 11), {}),
@@ -80,15 +80,15 @@ def groups(account: str, name: str) -> dict[str, Any]:
         "silent",
     ],
 )
-def test_status_and_state(answers: list[Any], status: Any, state: Any) -> None:
-    def told(asked: Any) -> Any:
+def test_status_and_state(responses: list[Any], status: Any, state: Any) -> None:
+    def result(requested: Any) -> Any:
         world = VirtualWorld()
-        FakeNats(world, list(answers))
-        return world.run(asked(world, node(), timeout_s=1.0))
+        FakeNats(world, list(responses))
+        return world.run(requested(world, node(), timeout_s=1.0))
 
-    found: Status | None = told(SYSTEM.status)
+    found: Status | None = result(SYSTEM.status)
     assert (found and (found.term, found.role, found.leader, found.commit, found.applied)) == status
-    assert told(SYSTEM.state) == state
+    assert result(SYSTEM.state) == state
 
 
 @pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")

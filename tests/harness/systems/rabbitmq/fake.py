@@ -29,11 +29,11 @@ GREETING = {
     Confirm.Select: Confirm.SelectOk(),
 }
 UNANSWERED = (Basic.Publish, ContentHeader, Basic.Ack)
-"""An element is answered once all of it is there."""
+"""Frames that get no response, because a publish is confirmed only after its body."""
 
 
 def element(tag: int, value: Any) -> list[Any]:
-    """The answer to a request for one."""
+    """Build the response to a get."""
     body = json.dumps(value).encode()
     return [Basic.GetOk(tag, False, "", "q", 0), ContentHeader(body_size=len(body)), ContentBody(body)]
 
@@ -43,13 +43,13 @@ def count(ready: int, consumers: int) -> list[Any]:
 
 
 class FakeRabbit:
-    """An answer is a list of frames, CLOSE or SILENCE. `declared`: what is said to whoever wants to have a queue."""
+    """Responds from a script of frame lists, CLOSE or SILENCE. `declared` is the response to a queue declaration."""
 
-    def __init__(self, world: VirtualWorld, answers: list[Any], declared: Any = None) -> None:
-        self.heard: list[Any] = []
-        """All frames after the greeting."""
+    def __init__(self, world: VirtualWorld, responses: list[Any], declared: Any = None) -> None:
+        self.received: list[Any] = []
+        """The frames received after the handshake."""
         self.connected = 0
-        self._answers = iter(answers)
+        self._answers = iter(responses)
         self._declared = declared or count(0, 0)
         self._world = world
         world.listen(HOST, PORT, self._serve)
@@ -67,24 +67,24 @@ class FakeRabbit:
                     received += await stream.receive_some()
                 length, channel, frame = unmarshal(received)
                 received = received[length:]
-                if not await self._say(stream, channel, frame):
+                if not await self._respond(stream, channel, frame):
                     return
 
-    async def _say(self, stream: Stream, channel: int, frame: Any) -> bool:
+    async def _respond(self, stream: Stream, channel: int, frame: Any) -> bool:
         if type(frame) in GREETING:
-            if (answer := GREETING[type(frame)]) is not None:
-                stream.send(marshal(answer, channel))
+            if (response := GREETING[type(frame)]) is not None:
+                stream.send(marshal(response, channel))
             return True
-        self.heard.append(frame)
+        self.received.append(frame)
         if isinstance(frame, UNANSWERED):
             return True
         declares = isinstance(frame, Queue.Declare) and not frame.passive
-        answer = self._declared if declares else next(self._answers)
-        if answer == SILENCE:
+        response = self._declared if declares else next(self._answers)
+        if response == SILENCE:
             await self._world.sleep(1000)
-        if answer in (CLOSE, SILENCE):
+        if response in (CLOSE, SILENCE):
             return False
-        stream.send(b"".join(marshal(each, channel) for each in answer))
+        stream.send(b"".join(marshal(each, channel) for each in response))
         return True
 
 
@@ -95,8 +95,8 @@ def node() -> Node:
     return Node(name="n1", host=HOST, port=PORT, peer_address="10.0.0.1:7000", control=None)  # type: ignore[arg-type]
 
 
-def ask(world: VirtualWorld, *calls: Call) -> list[Any]:
-    """What each call, one after another in one session, answered or raised."""
+def run_calls(world: VirtualWorld, *calls: Call) -> list[Any]:
+    """Make the calls in one session, and return each result or exception."""
 
     async def main() -> list[Any]:
         session = RabbitSession(world, node(), timeout_s=2.0, session="c-1", members=3)

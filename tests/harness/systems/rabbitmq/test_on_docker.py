@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.harness.whole_runs import run
+from tests.end_to_end.processes import run
 
 pytest.importorskip("pamqp")
 

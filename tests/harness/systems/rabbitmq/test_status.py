@@ -15,8 +15,8 @@ pytest.importorskip("pamqp")
 from raftstorm.harness.systems.rabbitmq.status import QueueStatus, query_status
 
 
-class Says:
-    """A control line on which every command prints the same."""
+class FixedOutput:
+    """A control whose commands always print the same output."""
 
     def __init__(self, printed: str | None) -> None:
         self._printed = printed
@@ -29,7 +29,7 @@ class Says:
 
 
 @pytest.mark.parametrize(
-    ("printed", "told"),
+    ("printed", "result"),
     [
         ('{ok, "leader 3 17 n1@10.0.0.1"}', QueueStatus("leader", 3, 17, "n1")),
         ('{ok, "follower 3 17 n2@10.0.0.2"}', QueueStatus("follower", 3, 17, "n2")),
@@ -40,7 +40,7 @@ class Says:
         (None, None),
     ],
 )
-def test_status(printed: str | None, told: QueueStatus | None) -> None:
-    control: Any = Says(printed)
+def test_status(printed: str | None, result: QueueStatus | None) -> None:
+    control: Any = FixedOutput(printed)
     node = Node(name="n1", host="127.0.0.1", port=1, peer_address="10.0.0.1:7000", control=control)
-    assert asyncio.run(query_status(node, 1.0)) == told
+    assert asyncio.run(query_status(node, 1.0)) == result

@@ -29,8 +29,8 @@ def test_node_names_use_peer_addresses() -> None:
         "cluster_formation.classic_config.nodes.n1 = n1@10.0.0.1",
         "cluster_formation.classic_config.nodes.n2 = n2@10.0.0.2",
     ]
-    told = environment(NODES[0])
-    assert (told["RABBITMQ_NODENAME"], told["RABBITMQ_DIST_PORT"]) == ("n1@10.0.0.1", "7000")
+    result = environment(NODES[0])
+    assert (result["RABBITMQ_NODENAME"], result["RABBITMQ_DIST_PORT"]) == ("n1@10.0.0.1", "7000")
 
 
 @pytest.mark.parametrize(

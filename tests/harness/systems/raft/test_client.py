@@ -25,29 +25,30 @@ CAS: Call = lambda kv: kv.cas("k", 5, 6)  # noqa: E731
 
 
 class FakeNode:
-    """Says hello, then answers each request with the next line of its script (a dict, bytes as they are, CLOSE or
-    SILENCE). The script goes on over all connections; the greetings begin anew with each."""
+    """Sends a hello, then responds from a script of dicts, raw bytes, CLOSE or SILENCE that all connections share."""
 
-    def __init__(self, world: VirtualWorld, answers: list[Any], greeting: Any = HELLO) -> None:
+    def __init__(self, world: VirtualWorld, responses: list[Any], greeting: Any = HELLO) -> None:
         self.requests: list[dict[str, Any]] = []
         self.connections = 0
         self.greeting = greeting
-        self._answers = iter(answers)
+        self._answers = iter(responses)
         self._world = world
         self.server = world.listen("127.0.0.1", 8000, self._serve)
 
     async def _serve(self, connection: Connection) -> None:
         self.connections += 1
-        if not await self._say(connection, self.greeting):
+        if not await self._respond(connection, self.greeting):
             return
         while True:
             request = msgspec.json.decode(await connection.receive())
             self.requests.append(request)
-            answer = next(self._answers)
-            if not await self._say(connection, {"id": request["id"], **answer} if type(answer) is dict else answer):
+            response = next(self._answers)
+            if not await self._respond(
+                connection, {"id": request["id"], **response} if type(response) is dict else response
+            ):
                 return
 
-    async def _say(self, connection: Connection, what: Any) -> bool:
+    async def _respond(self, connection: Connection, what: Any) -> bool:
         if what == CLOSE:
             return False
         if what == SILENCE:
@@ -61,8 +62,8 @@ def node() -> Node:
     return Node(name="n1", host="127.0.0.1", port=8000, peer_address="10.0.0.1:7000", control=None)  # type: ignore[arg-type]
 
 
-def ask(world: VirtualWorld, *calls: Call) -> list[Any]:
-    """What each call, one after another in one session, answered or raised."""
+def run_calls(world: VirtualWorld, *calls: Call) -> list[Any]:
+    """Make the calls in one session, and return each result or exception."""
 
     async def main() -> list[Any]:
         session = SYSTEM.connect(world, node(), timeout_s=2.0, session="c-1")
@@ -78,43 +79,43 @@ def ask(world: VirtualWorld, *calls: Call) -> list[Any]:
     return world.run(main())
 
 
-def refusal(error: str, definite: Any) -> dict[str, Any]:
+def error_response(error: str, definite: Any) -> dict[str, Any]:
     return {"ok": False, "error": error, "definite": definite, "leader": None}
 
 
 @pytest.mark.parametrize(
-    ("call", "answer", "outcome"),
+    ("call", "response", "outcome"),
     [
         (WRITE, {"ok": True, "index": 12}, Response(value=5, log_index=12)),
         (READ, {"ok": True, "value": None, "index": 7}, Response(value=None, log_index=7)),
         (CAS, {"ok": True, "index": 13, "matched": True}, Response(value=6, log_index=13)),
         (CAS, {"ok": True, "index": 13, "matched": False, "value": 4}, Response(value=4, matched=False, log_index=13)),
-        (WRITE, refusal("no-leader", True), (Definite, "no-leader")),
-        (WRITE, refusal("overwritten", True), (Definite, "overwritten")),
-        (WRITE, refusal("unavailable", False), (Indefinite, "unavailable")),
-        (READ, refusal("unavailable", True), (Definite, "unavailable")),
-        (READ, refusal("lease-expired", True), (Definite, "lease-expired")),
-        # The node's word alone does not make an error definite, nor does the table alone.
-        (WRITE, refusal("stale-sequence", True), (Indefinite, "stale-sequence")),
-        (WRITE, refusal("invented", True), (Indefinite, "invented")),
-        (WRITE, refusal("no-leader", False), (Indefinite, "no-leader")),
-        (WRITE, refusal("no-leader", "yes"), (Indefinite, "no-leader")),
-        # Answers that make no sense.
+        (WRITE, error_response("no-leader", True), (Definite, "no-leader")),
+        (WRITE, error_response("overwritten", True), (Definite, "overwritten")),
+        (WRITE, error_response("unavailable", False), (Indefinite, "unavailable")),
+        (READ, error_response("unavailable", True), (Definite, "unavailable")),
+        (READ, error_response("lease-expired", True), (Definite, "lease-expired")),
+        # An error is definite only if both the node and the table say so.
+        (WRITE, error_response("stale-sequence", True), (Indefinite, "stale-sequence")),
+        (WRITE, error_response("invented", True), (Indefinite, "invented")),
+        (WRITE, error_response("no-leader", False), (Indefinite, "no-leader")),
+        (WRITE, error_response("no-leader", "yes"), (Indefinite, "no-leader")),
+        # Malformed responses.
         (WRITE, {"ok": True}, (Indefinite, "malformed-answer")),
         (CAS, {"ok": True, "index": 13}, (Indefinite, "malformed-answer")),
         (WRITE, {"ok": False}, (Indefinite, "malformed-answer")),
         (WRITE, b"no JSON\n", (Indefinite, "malformed-answer")),
         (WRITE, b"[]\n", (Indefinite, "malformed-answer")),
-        # After sending, silence and broken connections say nothing.
+        # After sending, timeouts and disconnects are indeterminate.
         (WRITE, CLOSE, (Indefinite, "connection-broken")),
         (WRITE, SILENCE, (Indefinite, "timeout")),
         (READ, SILENCE, (Indefinite, "timeout")),
     ],
 )
-def test_responses(call: Call, answer: Any, outcome: Any) -> None:
+def test_responses(call: Call, response: Any, outcome: Any) -> None:
     world = VirtualWorld()
-    FakeNode(world, [answer])
-    assert ask(world, call) == [outcome]
+    FakeNode(world, [response])
+    assert run_calls(world, call) == [outcome]
 
 
 @pytest.mark.parametrize(
@@ -130,27 +131,27 @@ def test_responses(call: Call, answer: Any, outcome: Any) -> None:
 def test_before_hello_nothing_was_sent(greeting: Any, outcome: Any) -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [], greeting)
-    assert ask(world, WRITE) == [outcome]
+    assert run_calls(world, WRITE) == [outcome]
     assert fake.requests == []
 
 
 def test_connection_refused() -> None:
-    assert ask(VirtualWorld(), WRITE) == [(Definite, "connection-refused")]
+    assert run_calls(VirtualWorld(), WRITE) == [(Definite, "connection-refused")]
 
 
 def test_a_host_that_drops_everything_is_given_up_in_time() -> None:
     world = VirtualWorld()
     FakeNode(world, []).server.silent = True
-    assert ask(world, WRITE)[0][0] is Definite
+    assert run_calls(world, WRITE)[0][0] is Definite
     assert world.now() <= 2_001_000_000
 
 
 def test_requests() -> None:
     world = VirtualWorld()
     fake = FakeNode(
-        world, [{"ok": True, "index": 10}, {"ok": True, "value": 5, "index": 10}, refusal("no-leader", True)]
+        world, [{"ok": True, "index": 10}, {"ok": True, "value": 5, "index": 10}, error_response("no-leader", True)]
     )
-    ask(world, WRITE, READ, CAS)
+    run_calls(world, WRITE, READ, CAS)
     session = {"session": "c-1", "opened": 9}
     assert fake.connections == 1
     assert fake.requests == [
@@ -160,11 +161,11 @@ def test_requests() -> None:
     ]
 
 
-@pytest.mark.parametrize("trouble", [CLOSE, SILENCE, b"garbage\n"])
-def test_the_session_survives_a_reconnect(trouble: Any) -> None:
+@pytest.mark.parametrize("error", [CLOSE, SILENCE, b"garbage\n"])
+def test_the_session_survives_a_reconnect(error: Any) -> None:
     world = VirtualWorld()
-    fake = FakeNode(world, [trouble, {"ok": True, "index": 12}])
-    first, second = ask(world, WRITE, WRITE)
+    fake = FakeNode(world, [error, {"ok": True, "index": 12}])
+    first, second = run_calls(world, WRITE, WRITE)
     assert first[0] is Indefinite
     assert second == Response(value=5, log_index=12)
     assert fake.connections == 2
@@ -181,7 +182,7 @@ def test_a_node_that_died_meanwhile_is_a_definite_failure() -> None:
         await world.sleep(1.0)
         return await session.write("k", 6)
 
-    assert ask(world, WRITE, dies)[1] == (Definite, "connection-refused")
+    assert run_calls(world, WRITE, dies)[1] == (Definite, "connection-refused")
     assert len(fake.requests) == 1
 
 
@@ -194,9 +195,9 @@ def test_calls_overlap_and_answers_come_in_any_order() -> None:
         while len(held) < 2:
             held.append(msgspec.json.decode(await connection.receive()))
         for request in reversed(held):
-            answer = {"id": request["id"], "ok": True, "value": request["key"] + "!", "index": 1}
-            connection.send(msgspec.json.encode({"id": 99, "ok": True}) + b"\n")  # an answer to nobody
-            connection.send(msgspec.json.encode(answer) + b"\n")
+            response = {"id": request["id"], "ok": True, "value": request["key"] + "!", "index": 1}
+            connection.send(msgspec.json.encode({"id": 99, "ok": True}) + b"\n")  # a response with an unknown id
+            connection.send(msgspec.json.encode(response) + b"\n")
         await connection.receive()
 
     world.listen("127.0.0.1", 8000, backwards)
@@ -204,9 +205,9 @@ def test_calls_overlap_and_answers_come_in_any_order() -> None:
     async def main() -> list[Any]:
         session = SYSTEM.connect(world, node(), timeout_s=2.0, session="c-1")
         reads = [world.spawn(session.read(key, mode="stale"), name=key) for key in ("a", "b")]
-        answers = [(await read).value for read in reads]
+        responses = [(await read).value for read in reads]
         session.close()
-        return answers
+        return responses
 
     assert world.run(main()) == ["a!", "b!"]
 
@@ -227,10 +228,12 @@ STATUS = {
 }
 
 
-@pytest.mark.parametrize(("answer", "role"), [(STATUS, "leader"), (SILENCE, None), (CLOSE, None), ({"ok": True}, None)])
-def test_status(answer: Any, role: str | None) -> None:
+@pytest.mark.parametrize(
+    ("response", "role"), [(STATUS, "leader"), (SILENCE, None), (CLOSE, None), ({"ok": True}, None)]
+)
+def test_status(response: Any, role: str | None) -> None:
     world = VirtualWorld()
-    FakeNode(world, [answer])
+    FakeNode(world, [response])
     status = world.run(SYSTEM.status(world, node(), timeout_s=1.0))
     assert (status.role if status is not None else None) == role
 

@@ -11,7 +11,7 @@ from raftstorm.harness.session import CommandId
 from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.harness.systems.raft.test_client import HELLO, SILENCE, FakeNode, ask, refusal
+from tests.harness.systems.raft.test_client import HELLO, SILENCE, FakeNode, error_response, run_calls
 
 Call = Callable[[RaftSession], Coroutine[Any, Any, Response]]
 
@@ -20,7 +20,7 @@ STALE: dict[str, Any] = {"mode": "stale", "min_index": 3}
 STEPS = [["r", "a", None], ["append", "b", 1]]
 DONE = [["r", "a", 5], ["append", "b", 1]]
 
-# what is called | what is asked, without id and session | what the node answers, beside the index | what comes of it
+# call | request without id and session | response without index | result
 EXCHANGES: list[tuple[Call, dict[str, Any], dict[str, Any], Any]] = [
     (lambda s: s.set_add("k", 1), {"op": "set-add", "key": "k", "element": 1}, {}, 1),
     (lambda s: s.set_remove("k", 1), {"op": "set-remove", "key": "k", "element": 1}, {}, 1),
@@ -48,37 +48,37 @@ EXCHANGES: list[tuple[Call, dict[str, Any], dict[str, Any], Any]] = [
 ]
 
 
-@pytest.mark.parametrize(("call", "asked", "says", "value"), EXCHANGES)
-def test_exchanges(call: Call, asked: dict[str, Any], says: dict[str, Any], value: Any) -> None:
+@pytest.mark.parametrize(("call", "requested", "says", "value"), EXCHANGES)
+def test_exchanges(call: Call, requested: dict[str, Any], says: dict[str, Any], value: Any) -> None:
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12, **says}])
-    assert ask(world, call) == [Response(value=value, log_index=12)]
+    assert run_calls(world, call) == [Response(value=value, log_index=12)]
     [request] = fake.requests
-    in_session = {} if asked["op"] == "read" else {"session": "c-1", "seq": 1, "opened": HELLO["applied"]}
-    assert request == {"id": 1, **asked, **in_session}
+    in_session = {} if requested["op"] == "read" else {"session": "c-1", "seq": 1, "opened": HELLO["applied"]}
+    assert request == {"id": 1, **requested, **in_session}
 
 
 @pytest.mark.parametrize("word", ["held", "not-held", "condition-failed", "wrong-type", "out-of-range"])
 def test_state_machine_rejections(word: str) -> None:
     world = VirtualWorld()
-    FakeNode(world, [refusal(word, True), refusal(word, False)])
+    FakeNode(world, [error_response(word, True), error_response(word, False)])
     acquire: Call = lambda s: s.acquire("k")  # noqa: E731
-    assert ask(world, acquire, acquire) == [(Refused, word), (Indefinite, word)]
+    assert run_calls(world, acquire, acquire) == [(Refused, word), (Indefinite, word)]
 
 
 @pytest.mark.parametrize("call", [exchange[0] for exchange in EXCHANGES])
 def test_malformed_responses(call: Call) -> None:
     world = VirtualWorld()
     FakeNode(world, [{"ok": True}, {"ok": True, "index": "twelve", "value": 1, "token": 1}])
-    assert ask(world, call, call) == [(Indefinite, "malformed-answer")] * 2
+    assert run_calls(world, call, call) == [(Indefinite, "malformed-answer")] * 2
 
 
 @pytest.mark.parametrize("value", [7, "e", None, [1], [["r", "x"]]])
-def test_another_requests_answer_to_a_transaction(value: Any) -> None:
-    """Nodes with the bug answer-overwritten give such."""
+def test_transaction_with_a_foreign_response_is_indeterminate(value: Any) -> None:
+    """Nodes with the bug answer-overwritten send these."""
     world = VirtualWorld()
     FakeNode(world, [{"ok": True, "index": 12, "value": value}])
-    assert ask(world, lambda s: s.transact(STEPS)) == [(Indefinite, "malformed-answer")]
+    assert run_calls(world, lambda s: s.transact(STEPS)) == [(Indefinite, "malformed-answer")]
 
 
 def test_a_numbered_command_is_sent_again_as_it_was() -> None:
@@ -92,12 +92,12 @@ def test_a_numbered_command_is_sent_again_as_it_was() -> None:
             await session.numbered(number).enqueue("k", 1)
         return await session.enqueue("k", 2)
 
-    ask(world, twice)
+    run_calls(world, twice)
     assert [(request["element"], request["seq"]) for request in fake.requests] == [(1, 1), (1, 1), (2, 2)]
 
 
-def test_a_command_in_a_session_of_its_own() -> None:
-    """It was opened at the newest log index that was heard of: an old one might have been forgotten."""
+def test_command_in_a_separate_session() -> None:
+    """It opens at the highest known log index, since the node may have forgotten sessions from an older one."""
     world = VirtualWorld()
     fake = FakeNode(world, [{"ok": True, "index": 12}, {"ok": True, "index": 13}])
 
@@ -106,7 +106,7 @@ def test_a_command_in_a_session_of_its_own() -> None:
         await session.enqueue("k", 1)
         return await session.numbered(await session.next_number("y")).enqueue("k", 2)
 
-    ask(world, alone)
+    run_calls(world, alone)
     assert [(r["session"], r["seq"], r["opened"]) for r in fake.requests] == [("c-1", 1, 9), ("y", 1, 12)]
 
 
@@ -118,4 +118,4 @@ def test_without_a_node_there_is_no_number(greeting: Any, word: str) -> None:
     async def number(session: RaftSession) -> Any:
         return await session.next_number()
 
-    assert ask(world, number) == [(Definite, word)]
+    assert run_calls(world, number) == [(Definite, word)]

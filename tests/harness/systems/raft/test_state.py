@@ -9,28 +9,28 @@ import pytest
 from raftstorm.harness.system import ReplicaSummary, ReportsState
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.harness.systems.raft.test_client import CLOSE, SILENCE, FakeNode, node, refusal
+from tests.harness.systems.raft.test_client import CLOSE, SILENCE, FakeNode, error_response, node
 
 DIGESTS = {"values": "5f", "objects": "08"}
 
 
 @pytest.mark.parametrize(
-    ("answer", "told"),
+    ("response", "result"),
     [
         ({"ok": True, "index": 12, "digests": DIGESTS, "more": 1}, {"the log": ReplicaSummary(12, DIGESTS)}),
-        (refusal("bad-request", True), {}),
-        (refusal("unavailable", True), None),
+        (error_response("bad-request", True), {}),
+        (error_response("unavailable", True), None),
         ({"ok": True, "index": 12}, None),
         (SILENCE, None),
         (CLOSE, None),
     ],
     ids=["told", "a node that does not know the request", "starting", "malformed", "silent", "gone"],
 )
-def test_state(answer: Any, told: Any) -> None:
+def test_state(response: Any, result: Any) -> None:
     world = VirtualWorld()
-    fake = FakeNode(world, [answer])
+    fake = FakeNode(world, [response])
     assert isinstance(SYSTEM, ReportsState)
-    assert world.run(SYSTEM.state(world, node(), timeout_s=1.0)) == told
+    assert world.run(SYSTEM.state(world, node(), timeout_s=1.0)) == result
     assert fake.requests == [{"id": 1, "op": "state"}]
 
 

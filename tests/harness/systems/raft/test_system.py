@@ -107,7 +107,7 @@ def test_everything_is_where_the_layout_says() -> None:
 
 @pytest.fixture
 def changed(tmp_path: Path) -> Path:
-    """A changed node's folder."""
+    """The directory of a modified node."""
     (tmp_path / "runtime" / "__pycache__").mkdir(parents=True)
     (tmp_path / "runtime" / "__main__.py").write_text("print('changed')\n")
     (tmp_path / "runtime" / "__pycache__" / "old.py").write_text("")
@@ -124,7 +124,7 @@ def test_node_source_replaces_the_installed_code(changed: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "sentence"),
+    ("options", "message"),
     [
         ({"bug": "ack-before-snyc"}, r"no bug named 'ack-before-snyc': did you mean 'ack-before-sync'\?"),
         ({"bug": "zzz"}, r"there are: accept-torn-record, ack-before-sync"),
@@ -132,9 +132,9 @@ def test_node_source_replaces_the_installed_code(changed: Path) -> None:
         ({"source": str(shipped_source().parent)}, r"did you mean .*node_image\?"),
     ],
 )
-def test_invalid_options(options: dict[str, Any], sentence: str) -> None:
+def test_invalid_options(options: dict[str, Any], message: str) -> None:
     control = FakeControl()
-    with pytest.raises(BadInput, match=sentence):
+    with pytest.raises(BadInput, match=message):
         run(SYSTEM.install([node("n1", control)], options))
     assert control.commands == []
 

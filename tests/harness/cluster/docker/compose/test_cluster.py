@@ -19,7 +19,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Address, Node
 from raftstorm.harness.system import Traits
 from raftstorm.harness.world.real import RealWorld
-from tests.harness.whole_runs import left
+from tests.end_to_end.processes import leftovers
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 
@@ -142,7 +142,7 @@ def test_project_is_honoured_and_user_data_is_untouched(
         existing.remove()
     assert {path: (tmp_path / path).read_text() for path in files} == files
     assert {path.name for path in tmp_path.rglob("*")} == {"c.yml", "data", "state", "db.conf", "token"}
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
 
 
 def test_crash_at_startup_reports_the_log(
@@ -151,4 +151,4 @@ def test_crash_at_startup_reports_the_log(
     text = "services: {db: {image: 'IMAGE', command: [sh, -c, 'echo bad flag; exit 7']}}"
     with pytest.raises(CannotRun, match=r"Service db exited with code 7\. Its log ends with: bad flag"):
         asyncio.run(create_cluster(tmp_path, text, name, node_image).up())
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []

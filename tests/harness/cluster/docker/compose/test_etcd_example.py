@@ -13,7 +13,7 @@ import pytest
 from raftstorm.harness.cluster.cleanup import remove_run
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.cluster.docker.image.base import find_base
-from tests.harness.whole_runs import finish, left, lines, run, start, wait
+from tests.end_to_end.processes import finish, leftovers, lines, run, start, wait
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
@@ -57,7 +57,7 @@ def test_valid_under_each_fault(tmp_path: Path, command: list[str], name: str, e
     report = (folder / "report.html").read_text()
     assert image in report
     assert "etcd Version" in report, "the report must include the container logs"
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
 
 
 def test_stale_reads_are_not_linearizable(tmp_path: Path, command: list[str]) -> None:
@@ -73,9 +73,9 @@ def test_clean_after_sigkill(tmp_path: Path, command: list[str], name: str, engi
     harness = start(tmp_path, *command, "--nemesis", "power", "--keep")
     wait(lambda: lines(tmp_path / "runs" / name / "history.jsonl") > 0, "the first operation", harness)
     mounts = Path("/proc/self/mountinfo")
-    assert left(engine, name)
+    assert leftovers(engine, name)
     harness.kill()
     finish(harness)
     assert remove_run(engine, name).volumes  # what `raftstorm clean` does, limited to this run
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
     assert not mounts.exists() or name not in mounts.read_text()

@@ -34,7 +34,7 @@ cp "$TOOLS/debootstrap.sh" "$3/usr/sbin/debootstrap"
 
 @pytest.fixture
 def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A machine with everything but debootstrap; the commands that it was given."""
+    """Fake every program except debootstrap, and return the file that logs their commands."""
     tools, log = tmp_path / "tools", tmp_path / "log"
     tools.mkdir()
     for name, text in {"apt-get": APT_GET, "dpkg-deb": DPKG_DEB, "debootstrap.sh": DEBOOTSTRAP}.items():
@@ -101,7 +101,6 @@ def test_names_the_programs_that_are_missing(log: Path, tmp_path: Path) -> None:
 
 
 def test_interrupt_leaves_no_process(log: Path, tmp_path: Path) -> None:
-    """debootstrap and what it has started end with the interruption, which would otherwise wait for them."""
     (tmp_path / "tools" / "debootstrap.sh").write_text("/bin/sleep 600 & echo $!; wait\n")
     started: list[int] = []
 

@@ -1,5 +1,4 @@
-"""Runs on Podman, by its Docker-compatible socket: a service of the test's own, with its own data, in namespaces of its
-own, so that this machine's packet filter, its mounts and its Podman, if it is used, stay as they are."""
+"""Runs on a private Podman service, in separate namespaces so that the host's firewall and mounts are untouched."""
 
 from __future__ import annotations
 
@@ -19,7 +18,7 @@ from typing import Final
 import docker
 import pytest
 
-from tests.harness.whole_runs import finish, left, start
+from tests.end_to_end.processes import finish, leftovers, start
 
 pytestmark = pytest.mark.docker
 
@@ -28,11 +27,11 @@ NEEDED: Final = ("podman", "unshare", "nsenter", "ip")
 
 
 class Podman:
-    """`through`: what starts a command where its published ports are."""
+    """`through` is the command prefix that enters the namespace of its published ports."""
 
     def __init__(self, folder: Path) -> None:
         self.url = f"unix://{folder}/podman.sock"
-        # Podman keeps a few things in places that no option names: here they go with the namespace.
+        # Some of Podman's directories are not configurable, so they are mounted inside the namespace.
         hide = "mount -t tmpfs none /run && mount -t tmpfs none /var/lib"
         hold = f"{hide} && ip link set lo up && echo up && exec sleep infinity"
         self._namespace = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", hold], stdout=subprocess.PIPE)
@@ -40,10 +39,10 @@ class Podman:
         assert self._namespace.stdout.readline() == b"up\n"
         self.through: Sequence[str] = ["nsenter", f"--target={self._namespace.pid}", "--net"]
         (folder / "containers.conf").write_text(_configuration())
-        places = [f"--{name}={folder / name}" for name in ("root", "runroot", "tmpdir")]
+        directories = [f"--{name}={folder / name}" for name in ("root", "runroot", "tmpdir")]
         with (folder / "log").open("wb") as log:
             self._service = subprocess.Popen(
-                [*self.through, "--mount", "podman", *places, "system", "service", "--time=0", self.url],
+                [*self.through, "--mount", "podman", *directories, "system", "service", "--time=0", self.url],
                 env={**os.environ, "CONTAINERS_CONF": str(folder / "containers.conf")},
                 stdout=log,
                 stderr=log,
@@ -62,7 +61,7 @@ class Podman:
 
 
 def _configuration() -> str:
-    """Without a service manager, and within what this process may hand on."""
+    """Configure Podman to work without systemd and within this process's resource limits."""
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     processes = min(resource.getrlimit(resource.RLIMIT_NPROC)[1] % (1 << 63), 1 << 15)
     netavark = any(Path(folder, "podman/netavark").exists() for folder in ("/usr/lib", "/usr/libexec"))
@@ -109,7 +108,7 @@ share = 0.03
 
 
 def test_a_run(tmp_path: Path, name: str, podman: Podman) -> None:
-    """With faults of the packet filter, and of limits, which Podman has a language of its own for."""
+    """Covers firewall faults, and resource limits, which need Podman's own API."""
     (tmp_path / "schedule.toml").write_text(SCHEDULE)
     arguments = ["run", "--cluster", "docker", "--nodes", "3", "--time-limit", "16", "--schedule", "schedule.toml"]
     environment = {"DOCKER_HOST": podman.url}
@@ -122,8 +121,8 @@ def test_a_run(tmp_path: Path, name: str, podman: Podman) -> None:
         "cpu": (1, 1),
         "partition": (1, 1),
     }
-    told = json.loads((folder / "run.json").read_text())
-    assert told["engine"].startswith("Podman ")
-    assert "trouble" not in told
+    result = json.loads((folder / "run.json").read_text())
+    assert result["engine"].startswith("Podman ")
+    assert "trouble" not in result
     with closing(docker.DockerClient(podman.url)) as engine:
-        assert left(engine, name) == []
+        assert leftovers(engine, name) == []

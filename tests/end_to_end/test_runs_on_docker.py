@@ -1,4 +1,4 @@
-"""Whole runs, as a user makes them: the command line in a process of its own, real containers, what is left behind."""
+"""Complete runs on Docker through the command line, and their cleanup."""
 
 from __future__ import annotations
 
@@ -13,21 +13,19 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.harness.node.layout import CLIENT_PORT, PEER_PORT
 from tests.command import command
-from tests.harness.flows import flows_in
-from tests.harness.whole_runs import QUICK, ROOT, finish, left, lines, run, start, wait
+from tests.end_to_end.pcap import flows_in
+from tests.end_to_end.processes import QUICK, ROOT, finish, leftovers, lines, run, start, wait
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("node_image")]
 
 
-def test_a_run_ends_judged_with_everything_in_its_folder(
-    tmp_path: Path, name: str, engine: docker.DockerClient
-) -> None:
-    asked = ["--nemesis", "none", "--seed", "5", "--name", name, "--tcpdump", "--json"]
-    code, out, err = run(tmp_path, "run", *QUICK, *asked)
-    said = json.loads(out.strip().splitlines()[-1])
-    assert (code, said["verdict"], said["seed"], said["anomalies"]) == (0, "valid", 5, []), err
+def test_run_is_checked_and_stored(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
+    requested = ["--nemesis", "none", "--seed", "5", "--name", name, "--tcpdump", "--json"]
+    code, out, err = run(tmp_path, "run", *QUICK, *requested)
+    output = json.loads(out.strip().splitlines()[-1])
+    assert (code, output["verdict"], output["seed"], output["anomalies"]) == (0, "valid", 5, []), err
     folder = tmp_path / "results" / "runs" / name
-    made = {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
+    created = {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
     assert {
         "run.json",
         "history.jsonl",
@@ -39,36 +37,36 @@ def test_a_run_ends_judged_with_everything_in_its_folder(
         "nodes/n1/node.log",
         "nodes/n1/trace.jsonl",
         "nodes/n1/traffic.pcap",
-    } <= made
+    } <= created
     assert all(
         {CLIENT_PORT, PEER_PORT} <= {end.port for flow in flows_in(folder / "nodes" / node) for end in flow}
         for node in ("n1", "n2", "n3")
     )
-    assert said["operations"]["ok"] > 100
-    assert left(engine, name) == []
+    assert output["operations"]["ok"] > 100
+    assert leftovers(engine, name) == []
     assert command("check", str(folder)) == 0
 
 
-def test_clean_spares_a_run_that_goes_on_and_one_signal_ends_it_in_order(
+def test_clean_spares_an_active_run_and_sigint_stops_it_cleanly(
     tmp_path: Path, name: str, engine: docker.DockerClient
 ) -> None:
-    """SIGINT here; tests/end_to_end/conformance/test_runs_on_local.py sends SIGTERM."""
+    """SIGINT here; tests/end_to_end/test_runs_on_local.py sends SIGTERM."""
     history = tmp_path / "results" / "runs" / name / "history.jsonl"
     process = start(tmp_path, "run", "--nodes", "3", "--time-limit", "300", "--nemesis", "kill", "--name", name)
-    wait(lambda: left(engine, name) != [], "something to clean away", process)
-    stood = left(engine, name)
+    wait(lambda: leftovers(engine, name) != [], "something to clean away", process)
+    stood = leftovers(engine, name)
     assert command("clean") == 0
-    assert {*stood} <= {*left(engine, name)}
+    assert {*stood} <= {*leftovers(engine, name)}
     wait(lambda: lines(history) > 200, "200 events", process)
     process.send_signal(signal.SIGINT)
     code, out, err = finish(process)
     assert code == 2, err
     assert "UNKNOWN, interrupted after" in out
     assert "report.html" in out
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
 
 
-def test_two_signals_end_it_at_once(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
+def test_second_signal_aborts_the_run(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
     history = tmp_path / "results" / "runs" / name / "history.jsonl"
     process = start(tmp_path, "run", "--nodes", "3", "--time-limit", "300", "--nemesis", "none", "--name", name)
     wait(lambda: lines(history) > 200, "200 events", process)
@@ -78,11 +76,11 @@ def test_two_signals_end_it_at_once(tmp_path: Path, name: str, engine: docker.Do
     assert code in (0, 2, 130), err
     assert "Traceback" not in err
     assert decode(history.read_bytes()).events
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_a_node_that_does_not_start_is_told_in_a_sentence(
+def test_node_that_fails_to_start_is_reported(
     tmp_path: Path, name: str, engine: docker.DockerClient, capsys: pytest.CaptureFixture[str]
 ) -> None:
     source = tmp_path / "changed"
@@ -93,15 +91,13 @@ def test_a_node_that_does_not_start_is_told_in_a_sentence(
     assert code == 3
     assert "this node will not start" in err
     assert "Traceback" not in err
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
 
 
 @pytest.mark.usefixtures("in_a_folder_of_its_own")
-def test_a_missing_image_is_told_in_a_sentence(
-    name: str, engine: docker.DockerClient, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_missing_image_is_reported(name: str, engine: docker.DockerClient, capsys: pytest.CaptureFixture[str]) -> None:
     code = command("run", *QUICK, "--image", "raftstorm/node:no-such-tag", "--name", name)
     err = capsys.readouterr().err
     assert code == 3
     assert "There is no image raftstorm/node:no-such-tag" in err
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []

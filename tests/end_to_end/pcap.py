@@ -1,4 +1,4 @@
-"""What `--tcpdump` has kept of a node."""
+"""Reads the packet captures of `--tcpdump`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Flow(NamedTuple):
 
 
 def flows_in(folder: Path) -> Counter[Flow]:
-    """Whose TCP packets were kept, and how many. Records of "any" interface follow each other to the last byte."""
+    """Count the TCP packets of each flow in a capture of the "any" interface."""
     data, at, flows = (folder / PCAP_FILE).read_bytes(), FILE_HEADER_BYTES, Counter[Flow]()
     assert data[:4] == bytes.fromhex("d4c3b2a1")
     while at < len(data):

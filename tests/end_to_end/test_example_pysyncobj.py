@@ -1,4 +1,4 @@
-"""The example of docs/guides/adding-a-system.md: three of its servers on this machine, spoken to as a run does."""
+"""The PySyncObj example of docs/guides/adding-a-system.md, with three local servers."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from raftstorm.harness.node import Node
 from raftstorm.harness.session import Locks, Transactions, supports
 from raftstorm.harness.system import Definite, Indefinite, Response
 from raftstorm.harness.world.real import RealWorld
-from tests.harness import whole_runs
+from tests.end_to_end import processes
 from tests.paths import ROOT
 
 EXAMPLE = ROOT / "docs/examples/pysyncobj"
-TODAYS = EXAMPLE / "raftstorm_pysyncobj" / "__init__.py"
+CURRENT = EXAMPLE / "raftstorm_pysyncobj" / "__init__.py"
 RELEASED = ROOT / "tests" / "released" / "version_0_1_0" / "system_plug_in.py"
 DEADLINE_S = 90.0
-"""On a machine that is very busy an election takes a while."""
+"""Allows for a slow election on a busy machine."""
 
 
 @pytest.fixture
@@ -89,7 +89,7 @@ def servers(example: Any, tmp_path: Path) -> Iterator[Servers]:
 
 
 async def until_done(call: Any) -> Response:
-    """Until it is answered: a cluster may have no leader yet."""
+    """Retry until the request succeeds, since there may be no leader yet."""
     async with asyncio.timeout(DEADLINE_S):
         while True:
             try:
@@ -134,19 +134,19 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="local processes n
 
 
 @pytest.mark.parametrize(
-    ("place", "system"),
+    ("backend", "system"),
     [
-        pytest.param("docker", TODAYS, marks=pytest.mark.docker),
-        pytest.param("local", TODAYS, marks=on_linux),
+        pytest.param("docker", CURRENT, marks=pytest.mark.docker),
+        pytest.param("local", CURRENT, marks=on_linux),
         pytest.param("local", RELEASED, marks=on_linux, id="local, as version 0.1.0 had it written"),
     ],
 )
-def test_a_whole_run_finds_it_by_its_entry_point(place: str, system: Path, tmp_path: Path) -> None:
-    """As if the package was installed. A busy machine may have time for too few operations, which is unknown."""
+def test_run_finds_the_system_by_its_entry_point(backend: str, system: Path, tmp_path: Path) -> None:
+    """A busy machine may complete too few operations, which gives an unknown verdict."""
     package = tmp_path / "site" / "raftstorm_pysyncobj"
     package.mkdir(parents=True)
     (package / "__init__.py").write_bytes(system.read_bytes())
-    (package / "server.py").write_bytes((TODAYS.parent / "server.py").read_bytes())
+    (package / "server.py").write_bytes((CURRENT.parent / "server.py").read_bytes())
     project = tomllib.loads((EXAMPLE / "pyproject.toml").read_text("utf-8"))["project"]
     facts = tmp_path / "site" / "raftstorm_pysyncobj-0.1.0.dist-info"
     facts.mkdir()
@@ -155,7 +155,7 @@ def test_a_whole_run_finds_it_by_its_entry_point(place: str, system: Path, tmp_p
     lines = [f"{name} = {where}" for name, where in points.items()]
     (facts / "entry_points.txt").write_text("\n".join(["[raftstorm.systems]", *lines, ""]))
     options = ["--nodes", "3", "--rate", "40", "--time-limit", "4", "--nemesis", "none", "--workload", "register"]
-    options += ["--cluster", place]
+    options += ["--cluster", backend]
     command = ["run", "--system", "pysyncobj", "--name", f"test-{uuid4().hex[:8]}", "--json", *options]
     done = subprocess.run(
         [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", *command],
@@ -163,17 +163,17 @@ def test_a_whole_run_finds_it_by_its_entry_point(place: str, system: Path, tmp_p
         env={**os.environ, "PYTHONPATH": str(facts.parent)},
         capture_output=True,
         text=True,
-        timeout=whole_runs.DEADLINE_S,
+        timeout=processes.DEADLINE_S,
     )
     verdict = json.loads(done.stdout.splitlines()[-1]) if done.stdout else {}
     assert done.returncode in (0, 2), done.stderr
-    judged = {checker["checker"]: checker["verdict"] for checker in verdict["checkers"]}
-    assert judged["register: linearizable"] == judged["node-logs"] == "valid"
+    verdicts = {checker["checker"]: checker["verdict"] for checker in verdict["checkers"]}
+    assert verdicts["register: linearizable"] == verdicts["node-logs"] == "valid"
     assert verdict["operations"]["ok"] > 0
 
 
-def test_clients_that_hang_up_are_no_mistake_of_the_server(example: Any, servers: Servers, tmp_path: Path) -> None:
-    """Its log would tell of one, which is a finding."""
+def test_client_disconnects_are_not_logged_as_errors(example: Any, servers: Servers, tmp_path: Path) -> None:
+    """An error in the server's log would be a finding."""
     node = servers.nodes[0]
 
     async def main() -> None:
@@ -191,7 +191,7 @@ def test_clients_that_hang_up_are_no_mistake_of_the_server(example: Any, servers
     assert "Traceback" not in (tmp_path / "n0" / "printed").read_text()
 
 
-def test_a_dead_node_is_definite(example: Any, servers: Servers) -> None:
+def test_request_to_a_dead_node_fails_definitely(example: Any, servers: Servers) -> None:
     dead = servers.nodes[2]
     servers.processes[2].kill()
     servers.processes[2].wait()

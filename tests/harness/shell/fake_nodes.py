@@ -25,49 +25,49 @@ EPOCH_NS = 1_700_000_000_000_000_000
 
 
 PINGING_S = 0.5
-"""For a hundred pings."""
+"""The duration of a hundred pings."""
 
 
 @dataclass
 class Machine:
-    """One node: its packet filter, its server process, its clock. Faults of its own are switched on by the test."""
+    """A fake node with a firewall, a server process and a clock. Its flags simulate failures."""
 
     name: str
     address: str
     site: Site
     chains: dict[str, list[str]] = field(default_factory=dict)
-    """Chain -> addresses that it drops."""
+    """The addresses that each chain drops."""
     jumps: list[str] = field(default_factory=list)
     counts: dict[tuple[str, str], int] = field(default_factory=dict)
     queues: dict[str, list[str]] = field(default_factory=dict)
-    """Chain -> addresses whose packets it queues for the agent."""
+    """The addresses whose packets each chain queues for the agent."""
     agent: dict[str, LinkModel] | None = None
-    """What it does to the packets of which address. None: none runs."""
+    """The agent's link model for each address, or None if it is not running."""
     checksum_errors: int = 7
     pid: int | None = 100
     state: str = "S"
     offset_file: str = "+0"
     reachable: bool = True
     slowness_s: float = 0.002
-    deaf_filter: bool = False
-    """Rules are taken, and drop nothing."""
-    clinging_filter: bool = False
-    """Rules are not given back."""
+    ineffective_rules: bool = False
+    """Rules are accepted but drop nothing."""
+    stuck_rules: bool = False
+    """Rules cannot be removed."""
     unkillable: bool = False
     recovers_until_s: float = 0.0
-    """Before that moment of the world's its server does not answer."""
+    """The server does not respond before this time."""
     starved_s: float = 0.0
-    """How long it got no processor."""
+    """How long the server has waited for a CPU."""
     stuck_clock: bool = False
-    """The server does not look at the offset file."""
+    """The server ignores the offset file."""
     preempted_s: list[float] = field(default_factory=list)
-    """For how long its server is, between its two clocks, when it tells them next."""
+    """The delays between the server's two clock readings in its next responses."""
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         await self.site.world.sleep(self.slowness_s + (PINGING_S if "measure" in command else 0.0))
         if not self.reachable:
             raise ControlError(f"{self.name}: the connection is gone")
-        return CommandResult(0, self._answer(command, input.decode(errors="replace")), "")
+        return CommandResult(0, self._respond(command, input.decode(errors="replace")), "")
 
     async def read_file(self, path: str) -> bytes:
         raise AssertionError("no capability reads files")
@@ -75,7 +75,7 @@ class Machine:
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
         raise AssertionError("no capability writes files")
 
-    def _answer(self, command: str, given: str) -> str:
+    def _respond(self, command: str, given: str) -> str:
         if "packets" in command:
             return self._packets(command)
         if "-t raw" in command:
@@ -104,19 +104,19 @@ class Machine:
         raise AssertionError(f"not understood: {command}")
 
     def _packets(self, command: str) -> str:
-        """The program that is sent along, or a look at what is left of it."""
+        """Handle a command of the packet agent, or a check for leftovers."""
         words = shlex.split(command)
         if ".pyz" not in command:
             return self._queue_listing()
         if "measure" in words:
-            asked = json.loads(words[words.index("measure") + 1])["links"]
-            return json.dumps({address: self.site.pinged(self, address, both) for address, both in asked.items()})
+            requested = json.loads(words[words.index("measure") + 1])["links"]
+            return json.dumps({address: self.site.pinged(self, address, both) for address, both in requested.items()})
         self._requeue(command)
         return f"{self._impair(json.loads(words[words.index('impair') + 1])['impairments'])}\n{self._queue_listing()}"
 
     def _requeue(self, command: str) -> None:
         if removed := re.search(r"-D PREROUTING -j (\S+)", command):
-            if not self.clinging_filter:
+            if not self.stuck_rules:
                 self.queues.pop(removed[1], None)
         elif added := re.search(r"^:(\S+)", command, re.M):
             self.queues[added[1]] = re.findall(r"-s (\S+) -j NFQUEUE", command)
@@ -143,7 +143,7 @@ class Machine:
         return ""
 
     def _delete(self, chain: str) -> str:
-        if not self.clinging_filter and chain in self.jumps:
+        if not self.stuck_rules and chain in self.jumps:
             self.jumps.remove(chain)
             del self.chains[chain]
         return ""
@@ -170,8 +170,8 @@ class Machine:
         return self.state
 
     def arrivals(self, source: Machine, size: int, now_ns: int) -> list[int]:
-        """When a ping from there is answered: once, twice, or not at all (ns)."""
-        queued = any(source.address in addresses for addresses in self.queues.values()) and not self.deaf_filter
+        """Return the reply times, in nanoseconds, of a ping from an address."""
+        queued = any(source.address in addresses for addresses in self.queues.values()) and not self.ineffective_rules
         channel = self.agent.get(source.address) if self.agent is not None and queued else None
         if channel is None:
             return [now_ns]
@@ -180,16 +180,16 @@ class Machine:
         return [copy.due_ns for copy in copies if copy.due_ns is not None and not copy.corrupt]
 
     def hears(self, source: Machine) -> bool:
-        """Whether a packet from there arrives, counting it where it is dropped."""
+        """Return True if a packet from an address arrives, and count it otherwise."""
         for chain in self.jumps:
-            if source.address in self.chains[chain] and not self.deaf_filter:
+            if source.address in self.chains[chain] and not self.ineffective_rules:
                 self.counts[chain, source.address] = self.counts.get((chain, source.address), 0) + 1
                 return False
         return True
 
 
 class Site:
-    """Five machines and a system on them."""
+    """Five fake nodes that also act as their `System`."""
 
     name = "fake"
 
@@ -201,7 +201,7 @@ class Site:
         ]
         self.refuses_to_start = False
         self.pinging_s = 0.0001
-        """A round trip that nothing hinders."""
+        """The round-trip time without impairments."""
         self.rng = Random(1)
         self.pings_ns = 0
 
@@ -213,9 +213,9 @@ class Site:
         return "".join(f"{name} {self._dialled(source, self[name])}\n" for name in names)
 
     def pinged(self, source: Machine, address: str, both: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-        """What a hundred pings show, one every five milliseconds."""
+        """Return the statistics of a hundred pings, 5 ms apart."""
         (target,) = (machine for machine in self.machines.values() if machine.address == address)
-        train, answers = Train(*(Impairment(**fields) for fields in both)), []
+        train, responses = Train(*(Impairment(**fields) for fields in both)), []
         reached = target.hears(source) and source.hears(target)
         size = 28 + (LARGE_BYTES if train.large else SMALL_BYTES)
         self.pings_ns += 20_000_000_000
@@ -223,8 +223,8 @@ class Site:
             sent_ns = self.pings_ns + number * 5_000_000
             train.send(sent_ns / 1e9)
             times = target.arrivals(source, size, sent_ns) if reached else []
-            answers += [(answered_ns, number) for answered_ns in times]
-        for answered_ns, number in sorted(answers):
+            responses += [(answered_ns, number) for answered_ns in times]
+        for answered_ns, number in sorted(responses):
             train.record_reply(number, answered_ns / 1e9 + self.pinging_s)
         return train.as_dict(self.pings_ns / 1e9 + 10)
 
@@ -241,7 +241,7 @@ class Site:
             if any(self[source].address in self[target].chains[chain] for chain in self[target].jumps)
         }
 
-    # As a System.
+    # The `System` protocol.
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
         raise AssertionError("no capability installs")

@@ -16,7 +16,7 @@ HOST = "127.0.0.1"
 
 @pytest.mark.parametrize("seconds", ["5", "0"])
 def test_outcomes(seconds: str) -> None:
-    """With no time at all it is as on a machine on which the program gets no processor until its time is up."""
+    """A zero timeout simulates a probe that is descheduled until its deadline."""
     with socket.create_server((HOST, 0)) as server, socket.socket() as closed:
         closed.bind((HOST, 0))
         there, gone = (f"{name},{HOST},{line.getsockname()[1]}" for name, line in (("n1", server), ("n2", closed)))

@@ -1,4 +1,4 @@
-"""Whole runs of local processes, as a user makes them, and what is left behind: nothing."""
+"""Complete runs on the local backend through the command line, and their cleanup."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.cluster.local import run_directories
 from raftstorm.harness.cluster.local.run_processes import run_processes
 from tests.command import command
-from tests.harness.whole_runs import ROOT, finish, lines, run, start, wait
+from tests.end_to_end.processes import ROOT, finish, lines, run, start, wait
 
 pytestmark = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 
@@ -32,7 +32,7 @@ Here = Callable[..., tuple[int, str, str]]
 
 @dataclass
 class Machine:
-    """One without an engine, that nobody else makes runs on."""
+    """An isolated environment without a Docker engine."""
 
     folder: Path
     environment: Mapping[str, str]
@@ -44,7 +44,7 @@ class Machine:
         return start(self.folder, *arguments, environment=self.environment)
 
     def left(self) -> list[Path]:
-        """Folders of runs."""
+        """Return the remaining run directories."""
         return [path for base in self.folder.glob(f"tmp/{run_directories.base().name}") for path in base.iterdir()]
 
     def run_folder(self, name: str) -> Path:
@@ -72,10 +72,10 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
 
 @pytest.fixture
 def here(machine: Machine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Here:
-    """A command on that machine, in this process."""
+    """Run a command in that environment, in this process."""
     for name, value in machine.environment.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(tempfile, "tempdir", None)  # else it stays what it was before
+    monkeypatch.setattr(tempfile, "tempdir", None)  # otherwise the cached value is used
     monkeypatch.chdir(machine.folder)
 
     def do(*arguments: str) -> tuple[int, str, str]:
@@ -84,7 +84,7 @@ def here(machine: Machine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Captu
     return do
 
 
-def test_without_an_engine_a_run_works_all_the_same_and_removes_what_a_killed_one_left(machine: Machine) -> None:
+def test_run_works_without_docker_and_cleans_up_a_killed_run(machine: Machine) -> None:
     history = machine.run_folder("killed") / "history.jsonl"
     process = machine.start("run", *LOCAL, "--time-limit", "60", "--name", "killed")
     wait(lambda: lines(history) > 20, "20 events", process)
@@ -92,9 +92,9 @@ def test_without_an_engine_a_run_works_all_the_same_and_removes_what_a_killed_on
     process.communicate()
     [folder] = machine.left()
     code, out, err = machine.run("run", "--time-limit", "3", "--name", "next", "--json")
-    said = json.loads(out.strip().splitlines()[-1])
-    assert code in (0, 2), err  # so short a run may have had no time for every kind of fault
-    assert said["verdict"] != "invalid"
+    output = json.loads(out.strip().splitlines()[-1])
+    assert code in (0, 2), err  # such a short run may not exercise every kind of fault
+    assert output["verdict"] != "invalid"
     assert "(--cluster local)" in err.splitlines()[0]
     assert "removed leftovers of a killed run: killed" in err
     recorded = machine.recorded("next")
@@ -104,7 +104,7 @@ def test_without_an_engine_a_run_works_all_the_same_and_removes_what_a_killed_on
     assert machine.left() == list(run_processes(str(folder))) == []
 
 
-STORY = """
+SCHEDULE = """
 [[fault]]
 kind = "replace"
 at = 1
@@ -121,7 +121,7 @@ nodes = ["n1"]
 
 @dataclass
 class Kept:
-    """A run whose clocks drift from beginning to end, with those faults, and whose cluster was kept."""
+    """A finished run with clock drift and scheduled faults, whose cluster was kept."""
 
     machine: Machine
     began_ns: int
@@ -132,14 +132,14 @@ class Kept:
 @pytest.fixture(scope="module")
 def kept(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
     with machine_at(tmp_path_factory.mktemp("kept")) as machine:
-        (machine.folder / "story.toml").write_text(STORY)
-        asked = ["--drift", "20", "--schedule", "story.toml", "--time-limit", "6", "--seed", "1", "--keep"]
+        (machine.folder / "story.toml").write_text(SCHEDULE)
+        requested = ["--drift", "20", "--schedule", "story.toml", "--time-limit", "6", "--seed", "1", "--keep"]
         began_ns = time.monotonic_ns()
-        code, _, err = machine.run("run", *LOCAL, *asked, "--name", "kept")
+        code, _, err = machine.run("run", *LOCAL, *requested, "--name", "kept")
         yield Kept(machine, began_ns, code, err)
 
 
-def test_clocks_drift_from_beginning_to_end(kept: Kept) -> None:
+def test_clocks_drift_throughout_the_run(kept: Kept) -> None:
     assert kept.code == 0, kept.err
     recorded = kept.machine.recorded("kept")
     assert "trouble" not in recorded
@@ -147,28 +147,28 @@ def test_clocks_drift_from_beginning_to_end(kept: Kept) -> None:
     traces = [path.read_text().splitlines() for path in kept.machine.run_folder("kept").glob("nodes/*/trace.jsonl")]
     assert len(traces) == 3
     for trace in traces:
-        told = [json.loads(line)["mono"] for line in trace]
-        assert kept.began_ns <= min(told) <= max(told) <= time.monotonic_ns(), "traces tell the kernel's clock"
+        result = [json.loads(line)["mono"] for line in trace]
+        assert kept.began_ns <= min(result) <= max(result) <= time.monotonic_ns(), "traces tell the kernel's clock"
 
 
-def test_a_node_that_is_lost_and_replaced(kept: Kept) -> None:
-    """An empty one joins in its place, is told everything, and answers; nothing that was acknowledged is missed."""
+def test_lost_node_is_replaced(kept: Kept) -> None:
+    """The empty node catches up and responds, and no acknowledged write is lost."""
     assert kept.code == 0, kept.err
     events = decode((kept.machine.run_folder("kept") / "history.jsonl").read_bytes()).events
     lost, back = (event for event in events if event.f == "replace" and event.type is EventType.OK)
     assert lost.evidence["wiped"]["n2"]["files"] > 0
     assert back.evidence["members"] == ["n1", "n2", "n3"]
     written = max(event.log_index or 0 for event in events if event.time < lost.time)
-    answers = [event for event in events[back.index :] if event.node == "n2" and event.type is EventType.OK]
-    assert any((event.log_index or 0) > written for event in answers)
+    responses = [event for event in events[back.index :] if event.node == "n2" and event.type is EventType.OK]
+    assert any((event.log_index or 0) > written for event in responses)
 
 
-def test_a_cluster_that_is_kept_goes_on_until_it_is_cleaned_away(kept: Kept) -> None:
+def test_kept_cluster_runs_until_cleaned(kept: Kept) -> None:
     machine = kept.machine
     [folder] = machine.left()
     ports = {node["name"]: node["port"] for node in machine.recorded("kept")["nodes"]}
     assert f"n1: cd {folder / 'n1'} && $SHELL    client port 127.0.0.1:{ports['n1']}" in kept.err
-    # It still agrees on things, so its nodes still reach each other.
+    # The cluster still commits, so its nodes still reach each other.
     wait(lambda: any(written(port) for port in ports.values()), "a write")
     code, out, err = machine.run("clean")
     assert (code, "removed 1 local clusters: kept" in out) == (0, True), err
@@ -183,7 +183,7 @@ def written(port: int) -> bool:
         return json.loads(lines.readline())["ok"] is True
 
 
-def test_one_signal_ends_a_run_in_order(machine: Machine) -> None:
+def test_sigterm_stops_a_run_cleanly(machine: Machine) -> None:
     history = machine.run_folder("ended") / "history.jsonl"
     process = machine.start("run", *LOCAL, "--time-limit", "300", "--nemesis", "pause", "--name", "ended")
     wait(lambda: lines(history) > 100, "100 events", process)
@@ -196,7 +196,7 @@ def test_one_signal_ends_a_run_in_order(machine: Machine) -> None:
 
 
 CHANGED = "return 'forty-two' if query[0] == 'r' else self._state.read(query)"
-"""Keys of the workload register."""
+"""A node modification that affects the keys of the register workload."""
 WORKLOADS = ("register", "follower-reads")
 BEHIND = """
 [[fault]]
@@ -207,9 +207,8 @@ for = 2.5
 """
 
 
-def test_a_changed_node_is_tested_and_a_seeded_bug_is_found_and_told(machine: Machine, here: Here) -> None:
-    """Each shows in what one of the workloads reads. Behind a partition a follower falls back for certain; without a
-    fault only on a busy machine."""
+def test_modified_node_and_seeded_bug_are_detected(machine: Machine, here: Here) -> None:
+    """Each shows in one workload's reads. The partition guarantees that a follower falls behind."""
     source = machine.folder / "changed"
     shutil.copytree(ROOT / "node_image", source)
     state = source / "replica" / "machine.py"
@@ -217,19 +216,28 @@ def test_a_changed_node_is_tested_and_a_seeded_bug_is_found_and_told(machine: Ma
     assert "return self._state.read(query)" in text
     state.write_text(text.replace("return self._state.read(query)", CHANGED))
     (machine.folder / "story.toml").write_text(BEHIND)
-    asked = ["--node-source", str(source), "--bug", "ignore-client-index", "--schedule", "story.toml", "--seed", "1"]
-    asked += ["--workload", ",".join(WORKLOADS), "--rate", "150", "--time-limit", "5"]
-    code, out, err = here("run", *LOCAL, *asked, "--json")
-    said = json.loads(out.strip().splitlines()[-1])
-    assert (code, said["verdict"]) == (1, "invalid"), err
-    found = {name: [each for each in said["anomalies"] if each["checker"].startswith(name)] for name in WORKLOADS}
+    requested = [
+        "--node-source",
+        str(source),
+        "--bug",
+        "ignore-client-index",
+        "--schedule",
+        "story.toml",
+        "--seed",
+        "1",
+    ]
+    requested += ["--workload", ",".join(WORKLOADS), "--rate", "150", "--time-limit", "5"]
+    code, out, err = here("run", *LOCAL, *requested, "--json")
+    output = json.loads(out.strip().splitlines()[-1])
+    assert (code, output["verdict"]) == (1, "invalid"), err
+    found = {name: [each for each in output["anomalies"] if each["checker"].startswith(name)] for name in WORKLOADS}
     assert any("never" in anomaly["kind"] for anomaly in found["register"])
     assert any("process" in anomaly["text"] and anomaly["operations"] for anomaly in found["follower-reads"])
     assert not any("forty-two" in anomaly["text"] for anomaly in found["follower-reads"])
     assert machine.left() == []
 
 
-def test_a_node_that_does_not_start_is_told_in_a_sentence(machine: Machine, here: Here) -> None:
+def test_node_that_fails_to_start_is_reported(machine: Machine, here: Here) -> None:
     source = machine.folder / "changed"
     shutil.copytree(ROOT / "node_image", source)
     (source / "runtime" / "__main__.py").write_text("raise SystemExit('this node will not start')\n")
@@ -241,7 +249,7 @@ def test_a_node_that_does_not_start_is_told_in_a_sentence(machine: Machine, here
 
 
 @pytest.mark.parametrize(
-    ("asked", "sentence"),
+    ("requested", "message"),
     [
         (["--nemesis", "cpu"], "--cluster local cannot do cpu faults"),
         (["--image", "mine"], "--image only applies to containers"),
@@ -251,7 +259,7 @@ def test_a_node_that_does_not_start_is_told_in_a_sentence(machine: Machine, here
         ),
     ],
 )
-def test_what_cannot_be_done_there_is_told_in_a_sentence(here: Here, asked: list[str], sentence: str) -> None:
-    code, _, err = here("run", *LOCAL, *asked)
+def test_unsupported_options_are_reported(here: Here, requested: list[str], message: str) -> None:
+    code, _, err = here("run", *LOCAL, *requested)
     assert (code, err.count("\n")) == (3, 1)
-    assert sentence in err
+    assert message in err

@@ -15,7 +15,7 @@ from raftstorm.harness.errors import CannotRun
 
 @pytest.fixture
 def shared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """What stands where the folder is to be: nothing yet."""
+    """The path of the private directory, which does not exist yet."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     return tmp_path / f"raftstorm-{os.getuid()}"
 
@@ -39,7 +39,7 @@ def test_a_link_and_a_folder_that_others_may_write_are_refused(shared: Path) -> 
 
 
 def test_image_build_lock_is_inside(shared: Path) -> None:
-    """A link under the name that it would have beside the folder is not followed."""
+    """A symlink planted in the shared temporary directory is not followed."""
     precious = shared.parent / "precious"
     precious.write_text("kept")
     (shared.parent / f"raftstorm-image-{os.getuid()}.lock").symlink_to(precious)

@@ -26,7 +26,7 @@ USED_BYTES = 50_000_000
 
 @dataclass
 class Container:
-    """A node's control group, set by an engine, and a server in it. What is wrong with it is said by the test."""
+    """A fake cgroup with a server in it. Its flags simulate failures."""
 
     world: VirtualWorld
     quota: int = -1
@@ -35,20 +35,20 @@ class Container:
     kills: int = 0
     server: bool = True
     idle: bool = False
-    """It uses so little that no quota is ever used up."""
-    roomy: bool = False
-    """There is memory for everybody."""
-    clinging: bool = False
-    """Limits are not taken away."""
+    """The quota is never exhausted."""
+    unlimited_memory: bool = False
+    """Memory never runs out."""
+    stuck_limits: bool = False
+    """Limits cannot be removed."""
     refusing: bool = False
-    outlives: bool = False
-    """The program that takes memory is not ended itself."""
+    allocator_survives: bool = False
+    """The allocator survives the OOM kill."""
     commands: list[str] = field(default_factory=list)
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         await self.world.sleep(0.01)
         self.commands.append(command)
-        return CommandResult(0, self._answer(command), "")
+        return CommandResult(0, self._respond(command), "")
 
     async def read_file(self, path: str) -> bytes:
         raise AssertionError("limits read no files")
@@ -56,13 +56,13 @@ class Container:
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
         raise AssertionError("limits write no files")
 
-    def _answer(self, command: str) -> str:
+    def _respond(self, command: str) -> str:
         if command.startswith("kill -STOP 100; python3 -S -E - 100 "):
             assert "; kill -CONT 100 " in command, "it does not stay stopped where it is not ended"
-            ends = self.limit < MACHINE_BYTES and not self.roomy
+            ends = self.limit < MACHINE_BYTES and not self.unlimited_memory
             self.kills, self.server = (self.kills + 1, False) if ends else (self.kills, self.server)
-            said = "12345\n" * self.outlives
-            return f"{said}\n{self._group()}{self._state()}"
+            output = "12345\n" * self.allocator_survives
+            return f"{output}\n{self._group()}{self._state()}"
         if "MemTotal" in command:
             return self._group()
         assert "status" in command, command
@@ -78,14 +78,14 @@ class Container:
     async def update(self, node: Node, **limits: int) -> None:
         if self.refusing:
             raise CannotRun("Docker could not limit node n1: no such container.")
-        if "cpu_quota" in limits and not (self.clinging and limits["cpu_quota"] == -1):
+        if "cpu_quota" in limits and not (self.stuck_limits and limits["cpu_quota"] == -1):
             self.quota = limits["cpu_quota"]
-        if "mem_limit" in limits and not (self.clinging and limits["mem_limit"] == MACHINE_BYTES):
+        if "mem_limit" in limits and not (self.stuck_limits and limits["mem_limit"] == MACHINE_BYTES):
             self.limit = limits["mem_limit"]
 
 
 class Restarting:
-    """Processes, as far as they are started again."""
+    """A `Processes` that supports only `restart`."""
 
     def __init__(self, container: Container) -> None:
         self._container = container
@@ -107,7 +107,7 @@ Act = Callable[[ContainerLimits], Awaitable[Evidence]]
 
 
 def outcome(container: Container, *acts: Act) -> Evidence:
-    """Of the last of them; the others go well."""
+    """Run the actions, of which all but the last must succeed, and return the last one's evidence."""
     world = container.world
     node = Node("n1", "127.0.0.1", 1, "10.0.0.1:7000", container)
     limits = ContainerLimits(world, [node], PidOf(container), Restarting(container), container.update)  # type: ignore[arg-type]
@@ -121,19 +121,19 @@ def outcome(container: Container, *acts: Act) -> Evidence:
     return world.run(work())
 
 
-def starve(limits: ContainerLimits) -> Awaitable[Evidence]:
+def limit_cpu(limits: ContainerLimits) -> Awaitable[Evidence]:
     return limits.limit_cpu(["n1"], 0.05)
 
 
-def feed(limits: ContainerLimits) -> Awaitable[Evidence]:
+def unlimit_cpu(limits: ContainerLimits) -> Awaitable[Evidence]:
     return limits.unlimit_cpu(["n1"])
 
 
-def exhaust(limits: ContainerLimits) -> Awaitable[Evidence]:
+def limit_memory(limits: ContainerLimits) -> Awaitable[Evidence]:
     return limits.limit_memory(["n1"])
 
 
-def relieve(limits: ContainerLimits) -> Awaitable[Evidence]:
+def unlimit_memory(limits: ContainerLimits) -> Awaitable[Evidence]:
     return limits.unlimit_memory(["n1"])
 
 
@@ -164,25 +164,25 @@ def verify(limits: ContainerLimits) -> Awaitable[Evidence]:
     ],
 )
 def test_cgroup_parsing(printed: str, group: CgroupStats) -> None:
-    """Of the first and of the second version."""
+    """Covers cgroup v1 and v2."""
     assert parse_cgroup(printed) == group
     assert not group.memory_limited
 
 
 def test_cpu_limit_is_verified_by_throttling() -> None:
     container = Container(VirtualWorld(0))
-    begun = outcome(container, starve)
+    begun = outcome(container, limit_cpu)
     assert begun.effective, begun.reason
     assert begun.details["n1"]["quota_us"] == 5000
     assert begun.details["n1"]["throttled"] > 0
     assert "still limited" in str(outcome(container, verify).reason)
-    assert outcome(container, feed, verify).effective
+    assert outcome(container, unlimit_cpu, verify).effective
 
 
-@pytest.mark.parametrize("outlives", [False, True])
-def test_memory_limit_is_verified_by_an_oom_kill(outlives: bool) -> None:
-    container = Container(VirtualWorld(0), outlives=outlives)
-    begun = outcome(container, exhaust)
+@pytest.mark.parametrize("allocator_survives", [False, True])
+def test_memory_limit_is_verified_by_an_oom_kill(allocator_survives: bool) -> None:
+    container = Container(VirtualWorld(0), allocator_survives=allocator_survives)
+    begun = outcome(container, limit_memory)
     assert begun.details["n1"] == {
         "pid": 100,
         "state": "gone",
@@ -190,26 +190,26 @@ def test_memory_limit_is_verified_by_an_oom_kill(outlives: bool) -> None:
         "oom_kills": 1,
     }
     assert "still limited" in str(outcome(container, verify).reason)
-    ended = outcome(container, relieve)
+    ended = outcome(container, unlimit_memory)
     assert ended.details["n1"] == {"limit_bytes": MACHINE_BYTES, "pid": 200}
     assert outcome(container, verify).effective
 
 
 @pytest.mark.parametrize(
-    ("wrong", "acts", "trouble"),
+    ("wrong", "acts", "error"),
     [
-        ({"idle": True}, [starve], "did not exhaust its share of 0.05 of a CPU"),
-        ({"refusing": True}, [starve], "no such container"),
-        ({"roomy": True}, [exhaust], "process 100 is in state S although memory is exhausted"),
-        ({"server": False}, [exhaust], "no server process is running"),
-        ({"clinging": True}, [starve, feed], "still has only 5000 us of each 100000"),
-        ({"clinging": True}, [exhaust, relieve], "memory is still limited to"),
+        ({"idle": True}, [limit_cpu], "did not exhaust its share of 0.05 of a CPU"),
+        ({"refusing": True}, [limit_cpu], "no such container"),
+        ({"unlimited_memory": True}, [limit_memory], "process 100 is in state S although memory is exhausted"),
+        ({"server": False}, [limit_memory], "no server process is running"),
+        ({"stuck_limits": True}, [limit_cpu, unlimit_cpu], "still has only 5000 us of each 100000"),
+        ({"stuck_limits": True}, [limit_memory, unlimit_memory], "memory is still limited to"),
     ],
 )
-def test_unverified_limits_are_ineffective(wrong: dict[str, bool], acts: list[Act], trouble: str) -> None:
+def test_unverified_limits_are_ineffective(wrong: dict[str, bool], acts: list[Act], error: str) -> None:
     evidence = outcome(Container(VirtualWorld(0), **wrong), *acts)  # type: ignore[arg-type]
     assert not evidence.effective
-    assert trouble in str(evidence.reason)
+    assert error in str(evidence.reason)
 
 
 @pytest.mark.parametrize(
@@ -222,5 +222,5 @@ def test_unverified_limits_are_ineffective(wrong: dict[str, bool], acts: list[Ac
     ],
 )
 def test_engines_that_cannot_limit(engine: dict[str, object], can: bool) -> None:
-    """As Docker and Podman say it, with root and without."""
+    """Covers Docker and Podman, with and without root."""
     assert (unsupported_reason(engine) == "") is can

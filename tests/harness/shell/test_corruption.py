@@ -31,30 +31,30 @@ files_there = st.dictionaries(PATHS, st.tuples(st.integers(1, 40), st.integers(0
 
 @given(files_there, st.sampled_from(Corruption), st.sampled_from([None, *FileKind]), st.integers())
 def test_the_end_of_the_last_file_is_spared(
-    files: list[SyncedFile], harm: Corruption, stored: FileKind | None, seed: int
+    files: list[SyncedFile], corruption: Corruption, stored: FileKind | None, seed: int
 ) -> None:
-    wound = choose_damage(files, harm, Random(seed), file_patterns(RAFT, stored))
-    if wound is None:
+    damage = choose_damage(files, corruption, Random(seed), file_patterns(RAFT, stored))
+    if damage is None:
         return
-    [file] = [file for file in files if file.path == wound.path]
-    assert 0 <= wound.byte < (file.settled if file == max(files) else file.size)
-    assert (wound.bit is None) == (harm is Corruption.TRUNCATION)
+    [file] = [file for file in files if file.path == damage.path]
+    assert 0 <= damage.byte < (file.settled if file == max(files) else file.size)
+    assert (damage.bit is None) == (corruption is Corruption.TRUNCATION)
     assert any(fnmatchcase(file.path, pattern) for pattern in file_patterns(RAFT, stored))
-    assert harm is Corruption.BIT_FLIP or file != max(files)
+    assert corruption is Corruption.BIT_FLIP or file != max(files)
 
 
-@pytest.mark.parametrize("harm", Corruption)
-def test_a_snapshot_is_hit_as_often_as_the_log(harm: Corruption) -> None:
-    drawn = (choose_damage(FILES, harm, Random(seed), file_patterns(RAFT, None)) for seed in SEEDS)
-    hits = Counter(wound.path for wound in drawn if wound)
-    assert hits.keys() == {"snapshot", "wal-2", "wal-3"} | ({"wal-4"} if harm is Corruption.BIT_FLIP else set())
+@pytest.mark.parametrize("corruption", Corruption)
+def test_a_snapshot_is_hit_as_often_as_the_log(corruption: Corruption) -> None:
+    drawn = (choose_damage(FILES, corruption, Random(seed), file_patterns(RAFT, None)) for seed in SEEDS)
+    hits = Counter(damage.path for damage in drawn if damage)
+    assert hits.keys() == {"snapshot", "wal-2", "wal-3"} | ({"wal-4"} if corruption is Corruption.BIT_FLIP else set())
     assert 110 < hits["snapshot"] < 190
 
 
 @pytest.mark.parametrize(("stored", "paths"), [(FileKind.LOG, {"wal-2", "wal-3"}), (FileKind.SNAPSHOT, {"snapshot"})])
 def test_file_kind_can_be_targeted(stored: FileKind, paths: set[str]) -> None:
     drawn = (choose_damage(FILES, Corruption.TRUNCATION, Random(seed), file_patterns(RAFT, stored)) for seed in SEEDS)
-    assert {wound.path for wound in drawn if wound} == paths
+    assert {damage.path for damage in drawn if damage} == paths
 
 
 @pytest.mark.parametrize(
@@ -66,8 +66,8 @@ def test_file_kind_can_be_targeted(stored: FileKind, paths: set[str]) -> None:
     ],
 )
 def test_no_matching_file(stored: FileKind | None, files: list[SyncedFile]) -> None:
-    for harm in Corruption:
-        assert choose_damage(files, harm, Random(1), file_patterns(RAFT, stored)) is None
+    for corruption in Corruption:
+        assert choose_damage(files, corruption, Random(1), file_patterns(RAFT, stored)) is None
 
 
 def test_system_without_file_patterns() -> None:

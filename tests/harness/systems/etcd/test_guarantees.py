@@ -1,5 +1,4 @@
-"""etcd as a user runs it: valid where it promises something, and found out where it does not. In containers a single
-run has to do: what is tested here is etcd."""
+"""Complete etcd runs are valid where etcd gives a guarantee, and invalid where it does not."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ Run = Callable[..., tuple[int, dict[str, Any]]]
 
 @pytest.fixture
 def run(name: str, in_a_folder_of_its_own: None, capsys: pytest.CaptureFixture[str]) -> Run:
-    """The exit code, and the verdict."""
+    """Run etcd, and return the exit code and the verdict."""
 
     def do(*arguments: str, cluster: str = "local") -> tuple[int, dict[str, Any]]:
         where = ["--system", "etcd", "--cluster", cluster, "--nodes", "3", "--rate", "120"]
@@ -41,7 +40,7 @@ def run(name: str, in_a_folder_of_its_own: None, capsys: pytest.CaptureFixture[s
     return do
 
 
-STORY = """
+SCHEDULE = """
 [[fault]]
 at = 4.0
 for = 4.0
@@ -54,7 +53,7 @@ for = 2.0
 kind = "kill"
 nodes = ["n2"]
 """
-"""Faults that leave a majority, so that a busy machine has time for enough of everything."""
+"""These faults leave a majority, so that even a busy machine completes enough operations."""
 
 CUT_OFF = """
 [[fault]]
@@ -68,18 +67,18 @@ CHANGES = {"membership": ("leader", "followers", "hand-over"), "replace": ("lead
 
 
 @here
-def test_etcd_keeps_what_it_promises(tmp_path: Path, run: Run) -> None:
-    (tmp_path / "story.toml").write_text(STORY)
+def test_etcd_keeps_its_guarantees(tmp_path: Path, run: Run) -> None:
+    (tmp_path / "story.toml").write_text(SCHEDULE)
     workloads = ["--workload", "register,follower-reads,append,rw-register,set,lock,leases,watch"]
-    few = ["--concurrency", "1n"]  # locks go round more quickly among few
+    few = ["--concurrency", "1n"]  # few clients pass locks around faster
     code, verdict = run(*workloads, *few, "--schedule", "story.toml", "--time-limit", "16")
     assert (code, verdict["verdict"]) == (0, "valid"), verdict["anomalies"] or verdict["checkers"]
     assert all(fault["effective"] == fault["lifted"] > 0 for fault in verdict["faults"])
 
 
 @here
-def test_its_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> None:
-    """A follower that is cut off goes on answering them."""
+def test_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> None:
+    """An isolated follower keeps serving them."""
     (tmp_path / "story.toml").write_text(CUT_OFF)
     reads = ["--read-mode", "stale", "--judge-reads", "linearizable", "--workload", "register"]
     code, verdict = run(*reads, "--schedule", "story.toml", "--time-limit", "7")
@@ -95,14 +94,14 @@ async def changes(site: Site) -> None:
 
 
 @here
-def test_its_members_leave_and_come_back() -> None:
+def test_members_are_removed_and_added_back() -> None:
     with on_one_local(system="etcd", names=NAMES[:3], faulty_disks=False) as do:
         do(changes)
 
 
 @here
-def test_a_lock_alone_is_no_mutual_exclusion(run: Run) -> None:
-    """Its holder's node is paused for longer than the lock lasts."""
+def test_lock_without_fencing_is_not_exclusive(run: Run) -> None:
+    """The holder's node is paused for longer than the lease."""
     story = str(ROOT / "docs/examples/held-by-two.toml")
     code, verdict = run("--workload", "mutex", "--schedule", story, "--time-limit", "16")
     assert (code, verdict["verdict"]) == (1, "invalid")

@@ -23,7 +23,7 @@ from raftstorm.harness.cluster.docker.podman import name_and_version
 from raftstorm.harness.errors import CannotRun
 
 
-class Answer(BaseHTTPRequestHandler):
+class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         body = json.dumps({"Version": "99.1", "ApiVersion": "1.44"}).encode()
         self.send_response(200 if self.path in ("/version", "/v1.44/version") else 400)
@@ -36,7 +36,7 @@ class Answer(BaseHTTPRequestHandler):
 
 
 def certify(folder: Path) -> None:
-    """A certificate for loopback that vouches for itself, as ca.pem, cert.pem and key.pem."""
+    """Write a self-signed loopback certificate as ca.pem, cert.pem and key.pem."""
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test")])
     now = datetime.datetime.now(datetime.UTC)
     certificate = (
@@ -56,14 +56,14 @@ def certify(folder: Path) -> None:
 
 @pytest.fixture
 def engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """It wants to see a certificate of ours too. The folder with what vouches for both."""
+    """Start a fake engine that requires a client certificate, and yield the certificate directory."""
     known, other = tmp_path / "known", tmp_path / "other"
     certify(known)
     certify(other)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(known / "ca.pem"))
     context.load_cert_chain(known / "cert.pem", known / "key.pem")
     context.verify_mode = ssl.CERT_REQUIRED
-    server = HTTPServer(("127.0.0.1", 0), Answer)
+    server = HTTPServer(("127.0.0.1", 0), Handler)
     server.socket = context.wrap_socket(server.socket, server_side=True)
     thread = threading.Thread(target=server.serve_forever)
     thread.start()

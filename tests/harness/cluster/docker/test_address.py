@@ -24,7 +24,7 @@ NAMES = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "DOCKER_CERT_PATH", "
 
 @pytest.fixture
 def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Of a user who has said nothing, on a machine without any engine."""
+    """A home directory without Docker settings, on a machine without an engine."""
     with TemporaryDirectory(prefix="raftstorm-") as folder:  # a socket's path must be short
         for name in NAMES:
             monkeypatch.delenv(name, raising=False)
@@ -36,8 +36,8 @@ def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 @pytest.fixture
-def answers() -> Iterator[Callable[[Path], str]]:
-    """Has somebody listen there; the address."""
+def listen() -> Iterator[Callable[[Path], str]]:
+    """Return a function that listens on a socket and returns its address."""
     with ExitStack() as stack:
 
         def listen(path: Path) -> str:
@@ -51,7 +51,7 @@ def answers() -> Iterator[Callable[[Path], str]]:
 
 
 def context(home: Path, name: str, endpoint: dict[str, object], *files: str) -> Path:
-    """As the docker command keeps it; the folder of its certificates."""
+    """Create a Docker context, and return its certificate directory."""
     folder = address.sha256(name.encode()).hexdigest()
     meta, tls = (home / ".docker" / "contexts" / kind / folder for kind in ("meta", "tls"))
     meta.mkdir(parents=True)
@@ -105,10 +105,10 @@ def test_certificates(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert find_engine().tls == Tls(files / "ca.pem", files / "cert.pem", files / "key.pem", verify=True)
 
 
-def test_first_responding_socket_is_the_default(home: Path, answers: Callable[[Path], str]) -> None:
-    """Docker without root, Podman without root, Podman: each is only found while none before it answers."""
+def test_first_responding_socket_is_the_default(home: Path, listen: Callable[[Path], str]) -> None:
+    """The order is rootless Docker, rootless Podman, then Podman."""
     for path in ("podman.sock", "run/podman/podman.sock", "run/docker.sock", "docker.sock"):
-        url = answers(home / path)
+        url = listen(home / path)
         assert find_engine() == EngineAddress(url)
 
 

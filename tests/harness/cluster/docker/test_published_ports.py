@@ -26,8 +26,8 @@ def container(mode: str, gateway: str = "") -> dict[str, Any]:
     return {"HostConfig": {"NetworkMode": mode}, "NetworkSettings": {"Networks": {"net": {"Gateway": gateway}}}}
 
 
-def where(monkeypatch: pytest.MonkeyPatch, folder: Path, mounts: str, containers: dict[str, Any]) -> str:
-    """`containers`: those of the engine."""
+def address_for(monkeypatch: pytest.MonkeyPatch, folder: Path, mounts: str, containers: dict[str, Any]) -> str:
+    """Return the publish address for an engine with these containers."""
 
     def inspect(name: str) -> dict[str, Any]:
         if name not in containers:
@@ -46,7 +46,7 @@ def where(monkeypatch: pytest.MonkeyPatch, folder: Path, mounts: str, containers
     ("mounts", "containers", "address"),
     [
         ("none", {OTHER: container("bridge", "172.17.0.1")}, LOOPBACK),
-        ("docker", {}, LOOPBACK),  # of another engine than the one that we talk to
+        ("docker", {}, LOOPBACK),  # a container of another engine
         ("docker", {OURS: container("bridge", "172.17.0.1")}, "172.17.0.1"),
         ("podman", {OURS: container("podman", "10.88.0.1")}, "10.88.0.1"),
         ("docker", {OURS: container("host")}, LOOPBACK),
@@ -56,12 +56,12 @@ def where(monkeypatch: pytest.MonkeyPatch, folder: Path, mounts: str, containers
 def test_from_inside_a_container(
     mounts: str, containers: dict[str, Any], address: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    assert where(monkeypatch, tmp_path, mounts, containers) == address
+    assert address_for(monkeypatch, tmp_path, mounts, containers) == address
 
 
 def test_from_inside_a_container_without_a_network(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     with pytest.raises(CannotRun, match="cannot reach the engine's machine, nor any nodes there: give"):
-        where(monkeypatch, tmp_path, "docker", {OURS: container("none")})
+        address_for(monkeypatch, tmp_path, "docker", {OURS: container("none")})
 
 
 def test_the_port_and_name_of_an_ssh_server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ pytestmark = pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="th
 
 @pytest.fixture
 def state(tmp_path: Path) -> Iterator[Path]:
-    """The folder of a server, which is ended with the test."""
+    """A state directory, whose server is killed after the test."""
     yield tmp_path
     if found := pid(tmp_path):
         os.kill(int(found), signal.SIGKILL)
@@ -96,7 +96,7 @@ def test_reused_pid_is_ignored(tmp_path: Path) -> None:
 
 
 def test_server_behind_a_wrapper(state: Path) -> None:
-    """Its sockets are not among the files of the process that was started."""
+    """The listening socket belongs to a child of the started process."""
     port = free_port()
     source = f"import subprocess, sys\nsubprocess.run([sys.executable, '-S', '-c', {LISTENS.format(port=port)!r}])"
     assert start(state, source, port).returncode == 0

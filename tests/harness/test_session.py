@@ -40,7 +40,7 @@ class OnlyKeys:
         raise NotImplementedError
 
 
-class SaysNothing:
+class Unannotated:
     name = "silent"
 
     def connect(self, world, node, *, timeout_s, session):  # type: ignore[no-untyped-def]
@@ -51,12 +51,12 @@ ALL = {Registers, Sets, Counters, Queues, Locks, Leases, Ids, Transactions, Retr
 
 
 @pytest.mark.parametrize(
-    ("system", "offered"),
-    [(SYSTEM, ALL), (OnlyCounters(), {Counters}), (OnlyKeys(), {Registers}), (SaysNothing(), {Registers})],
+    ("system", "supported"),
+    [(SYSTEM, ALL), (OnlyCounters(), {Counters}), (OnlyKeys(), {Registers}), (Unannotated(), {Registers})],
     ids=lambda value: getattr(value, "name", ""),
 )
-def test_supported_protocols(system: System, offered: set[type]) -> None:
-    assert {capability for capability in ALL if supports(system, capability)} == offered
+def test_supported_protocols(system: System, supported: set[type]) -> None:
+    assert {capability for capability in ALL if supports(system, capability)} == supported
 
 
 def workload(*needs: type) -> Workload:
@@ -68,7 +68,7 @@ def test_a_supported_workload() -> None:
 
 
 @pytest.mark.parametrize(
-    ("reads", "asked", "sentence"),
+    ("reads", "requested", "message"),
     [
         ("sequential", None, "on the system abacus with sequential reads: it supports linearizable, stale reads."),
         ("linearizable", "lease", "cannot run on the system abacus with lease reads"),
@@ -76,13 +76,13 @@ def test_a_supported_workload() -> None:
         ("sequential", "stale", None),
     ],
 )
-def test_read_modes_that_a_system_does_not_have(reads: str, asked: str | None, sentence: str | None) -> None:
+def test_read_modes_that_a_system_does_not_have(reads: str, requested: str | None, message: str | None) -> None:
     reading = [cast(Workload, SimpleNamespace(name="reading", reads=reads))]
-    if sentence is None:
-        session.check(reading, cast(System, OnlyCounters()), asked)
+    if message is None:
+        session.check(reading, cast(System, OnlyCounters()), requested)
     else:
-        with pytest.raises(BadInput, match=sentence):
-            session.check(reading, cast(System, OnlyCounters()), asked)
+        with pytest.raises(BadInput, match=message):
+            session.check(reading, cast(System, OnlyCounters()), requested)
 
 
 def test_an_unsupported_workload_is_refused() -> None:

@@ -12,7 +12,7 @@ from raftstorm.harness.nemesis import link_sets
 from raftstorm.harness.node.capabilities import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.firewall import drop_counts, parse_chain_names
-from tests.harness.cluster.machines import Site
+from tests.harness.shell.fake_nodes import Site
 
 T = TypeVar("T")
 SPLIT = link_sets.components(["n1", "n2"], ["n3", "n4", "n5"])
@@ -23,22 +23,22 @@ def do(site: Site, work: Callable[[Capabilities], Coroutine[Any, Any, T]]) -> T:
     return site.world.run(work(capabilities(site.world, site.nodes, site)))
 
 
-def network(offered: Capabilities) -> Network:
-    assert offered.network is not None
-    return offered.network
+def network(capabilities: Capabilities) -> Network:
+    assert capabilities.network is not None
+    return capabilities.network
 
 
-def processes(offered: Capabilities) -> Processes:
-    assert offered.processes is not None
-    return offered.processes
+def processes(capabilities: Capabilities) -> Processes:
+    assert capabilities.processes is not None
+    return capabilities.processes
 
 
-def clocks(offered: Capabilities) -> Clocks:
-    assert offered.clocks is not None
-    return offered.clocks
+def clocks(capabilities: Capabilities) -> Clocks:
+    assert capabilities.clocks is not None
+    return capabilities.clocks
 
 
-def troubled(evidence: Evidence, words: str) -> bool:
+def failed_with(evidence: Evidence, words: str) -> bool:
     return not evidence.effective and words in str(evidence.reason)
 
 
@@ -51,12 +51,12 @@ def troubled(evidence: Evidence, words: str) -> bool:
 def test_cut_affects_only_its_links(links: link_sets.Links) -> None:
     site = Site(sorted({name for link in links for name in link} | {"n4", "n5"}))
 
-    async def work(offered: Capabilities) -> None:
-        cut = await network(offered).cut("f1", links)
+    async def work(capabilities: Capabilities) -> None:
+        cut = await network(capabilities).cut("f1", links)
         assert cut.effective, cut.reason
         assert set(cut.details["probes"].values()) == {"silent"}
         assert site.cut_links() == links
-        healed = await network(offered).heal("f1")
+        healed = await network(capabilities).heal("f1")
         assert healed.effective, healed.reason
         assert set(healed.details["probes"].values()) == {"open"}
         assert site.cut_links() == set()
@@ -67,18 +67,18 @@ def test_cut_affects_only_its_links(links: link_sets.Links) -> None:
 def test_cuts_add_up_and_are_healed_one_by_one() -> None:
     site = Site()
 
-    async def work(offered: Capabilities) -> None:
-        await network(offered).cut("f1", SPLIT)
-        await network(offered).cut("f1.2", ISOLATED)
+    async def work(capabilities: Capabilities) -> None:
+        await network(capabilities).cut("f1", SPLIT)
+        await network(capabilities).cut("f1.2", ISOLATED)
         assert site.cut_links() == SPLIT | ISOLATED
-        healed = await network(offered).heal("f1")
+        healed = await network(capabilities).heal("f1")
         assert healed.effective
         assert not any("n1" in link for link in healed.details["probes"]), "n1 is still cut off by the other fault"
         assert site.cut_links() == ISOLATED
-        assert troubled(await network(offered).verify_healed(), "n1 still has the rules raftstorm-f1.2")
-        assert (await network(offered).heal("f1.2")).effective
-        assert (await network(offered).heal("f1.2")).effective, "healing twice is no error"
-        assert (await network(offered).verify_healed()).effective
+        assert failed_with(await network(capabilities).verify_healed(), "n1 still has the rules raftstorm-f1.2")
+        assert (await network(capabilities).heal("f1.2")).effective
+        assert (await network(capabilities).heal("f1.2")).effective, "healing twice is no error"
+        assert (await network(capabilities).verify_healed()).effective
 
     do(site, work)
 
@@ -87,9 +87,9 @@ def test_a_killed_node_can_be_cut_off_and_healed() -> None:
     site = Site()
     site["n1"].pid = None
 
-    async def work(offered: Capabilities) -> None:
-        assert (await network(offered).cut("f1", ISOLATED)).effective
-        healed = await network(offered).heal("f1")
+    async def work(capabilities: Capabilities) -> None:
+        assert (await network(capabilities).cut("f1", ISOLATED)).effective
+        healed = await network(capabilities).heal("f1")
         assert healed.effective
         assert healed.details["probes"]["n2->n1"] == "refused"
 
@@ -99,22 +99,22 @@ def test_a_killed_node_can_be_cut_off_and_healed() -> None:
 def test_filter_that_drops_nothing_is_ineffective() -> None:
     site = Site()
     for machine in site.machines.values():
-        machine.deaf_filter = True
-    cut = do(site, lambda offered: network(offered).cut("f1", ISOLATED))
-    assert troubled(cut, "n1 still reaches n2")
-    assert troubled(cut, "n3 has dropped nothing from n1")
+        machine.ineffective_rules = True
+    cut = do(site, lambda capabilities: network(capabilities).cut("f1", ISOLATED))
+    assert failed_with(cut, "n1 still reaches n2")
+    assert failed_with(cut, "n3 has dropped nothing from n1")
 
 
 def test_leftover_rules_are_reported() -> None:
     site = Site()
-    site["n3"].clinging_filter = True
+    site["n3"].stuck_rules = True
 
-    async def work(offered: Capabilities) -> None:
-        await network(offered).cut("f1", ISOLATED)
-        assert troubled(await network(offered).heal("f1"), "n3 still has the rules of f1")
-        assert troubled(await network(offered).verify_healed(), "n3 still has the rules raftstorm-f1")
-        site["n3"].clinging_filter = False
-        assert (await network(offered).heal("f1")).effective, "it is still known what is to be healed"
+    async def work(capabilities: Capabilities) -> None:
+        await network(capabilities).cut("f1", ISOLATED)
+        assert failed_with(await network(capabilities).heal("f1"), "n3 still has the rules of f1")
+        assert failed_with(await network(capabilities).verify_healed(), "n3 still has the rules raftstorm-f1")
+        site["n3"].stuck_rules = False
+        assert (await network(capabilities).heal("f1")).effective, "it is still known what is to be healed"
 
     do(site, work)
 
@@ -123,12 +123,12 @@ def test_partial_cut_can_be_healed() -> None:
     site = Site()
     site["n5"].reachable = False
 
-    async def work(offered: Capabilities) -> None:
+    async def work(capabilities: Capabilities) -> None:
         with pytest.raises(ControlError):
-            await network(offered).cut("f1", ISOLATED)
+            await network(capabilities).cut("f1", ISOLATED)
         assert site.cut_links()
         site["n5"].reachable = True
-        assert (await network(offered).heal("f1")).effective
+        assert (await network(capabilities).heal("f1")).effective
         assert not site.cut_links()
 
     do(site, work)
@@ -162,16 +162,16 @@ Chain raftstorm-f1 (1 references)
 def test_kill_and_restart() -> None:
     site = Site()
 
-    async def work(offered: Capabilities) -> None:
-        killed = await processes(offered).kill(["n1", "n4"])
+    async def work(capabilities: Capabilities) -> None:
+        killed = await processes(capabilities).kill(["n1", "n4"])
         assert killed.effective
         assert killed.details == {"n1": {"pid": 100, "state": "gone"}, "n4": {"pid": 100, "state": "gone"}}
-        assert troubled(await processes(offered).verify_healed(), "n4: no server process is running")
-        restarted = await processes(offered).restart(["n1", "n4"])
+        assert failed_with(await processes(capabilities).verify_healed(), "n4: no server process is running")
+        restarted = await processes(capabilities).restart(["n1", "n4"])
         assert restarted.effective
         assert restarted.details["n1"]["pid"] == 200
-        assert (await processes(offered).restart(["n1"])).effective, "what runs is not started again"
-        assert (await processes(offered).verify_healed()).effective
+        assert (await processes(capabilities).restart(["n1"])).effective, "what runs is not started again"
+        assert (await processes(capabilities).verify_healed()).effective
 
     do(site, work)
 
@@ -179,12 +179,12 @@ def test_kill_and_restart() -> None:
 def test_pause_and_resume() -> None:
     site = Site()
 
-    async def work(offered: Capabilities) -> None:
-        paused = await processes(offered).pause(["n2"])
+    async def work(capabilities: Capabilities) -> None:
+        paused = await processes(capabilities).pause(["n2"])
         assert paused.details == {"n2": {"pid": 100, "state": "T"}}
-        assert troubled(await processes(offered).verify_healed(), "n2: process 100 is in state T")
-        assert (await processes(offered).resume(["n2"])).details == {"n2": {"pid": 100, "state": "S"}}
-        assert (await processes(offered).verify_healed()).effective
+        assert failed_with(await processes(capabilities).verify_healed(), "n2: process 100 is in state T")
+        assert (await processes(capabilities).resume(["n2"])).details == {"n2": {"pid": 100, "state": "S"}}
+        assert (await processes(capabilities).verify_healed()).effective
 
     do(site, work)
 
@@ -192,8 +192,8 @@ def test_pause_and_resume() -> None:
 def test_surviving_process_makes_the_kill_ineffective() -> None:
     site = Site()
     site["n2"].unkillable = True
-    killed = do(site, lambda offered: processes(offered).kill(["n1", "n2"]))
-    assert troubled(killed, "n2: process 100 survived SIGKILL in state S")
+    killed = do(site, lambda capabilities: processes(capabilities).kill(["n1", "n2"]))
+    assert failed_with(killed, "n2: process 100 survived SIGKILL in state S")
     assert killed.details["n1"] == {"pid": 100, "state": "gone"}
 
 
@@ -201,8 +201,8 @@ def test_a_server_that_ends_at_once_is_not_restarted() -> None:
     site = Site()
     site["n1"].pid = None
     site.refuses_to_start = True
-    restarted = do(site, lambda offered: processes(offered).restart(["n1"]))
-    assert troubled(restarted, "n1: the server process 200 exited unexpectedly; see its log")
+    restarted = do(site, lambda capabilities: processes(capabilities).restart(["n1"]))
+    assert failed_with(restarted, "n1: the server process 200 exited unexpectedly; see its log")
 
 
 @pytest.mark.parametrize("starved_s", [0.0, 15.0])
@@ -210,11 +210,11 @@ def test_cpu_starvation_extends_the_start_deadline(starved_s: float) -> None:
     site = Site()
     site["n1"].pid = None
     site["n1"].recovers_until_s, site["n1"].starved_s = 20.0, starved_s
-    restarted = do(site, lambda offered: processes(offered).restart(["n1"]))
+    restarted = do(site, lambda capabilities: processes(capabilities).restart(["n1"]))
     if starved_s:
         assert restarted.effective, restarted.reason
     else:
-        assert troubled(restarted, "n1: process 200 has not responded for 10 s")
+        assert failed_with(restarted, "n1: process 200 has not responded for 10 s")
 
 
 # Clocks
@@ -223,11 +223,11 @@ def test_cpu_starvation_extends_the_start_deadline(starved_s: float) -> None:
 def test_offsets_add_up_and_are_lifted_one_by_one() -> None:
     site = Site()
 
-    async def work(offered: Capabilities) -> list[float]:
+    async def work(capabilities: Capabilities) -> list[float]:
         shifts = [("f1", 5.0), ("f2", -60.5), ("f1", 0.0), ("f2", -0.001), ("f2", 0.0)]
         seen = []
         for fault, seconds in shifts:
-            evidence = await clocks(offered).shift(fault, {"n1": seconds})
+            evidence = await clocks(capabilities).shift(fault, {"n1": seconds})
             assert evidence.effective, evidence.reason
             seen.append(evidence.details["n1"]["read_s"])
         return seen
@@ -239,26 +239,26 @@ def test_unchanged_clock_is_ineffective() -> None:
     site = Site()
     site["n2"].stuck_clock = True
 
-    async def work(offered: Capabilities) -> None:
-        shifted = await clocks(offered).shift("f1", {"n1": 2.0, "n2": 2.0})
-        assert troubled(shifted, "n2: the clock is off by +0.0000 s, not by +2.0000 s")
+    async def work(capabilities: Capabilities) -> None:
+        shifted = await clocks(capabilities).shift("f1", {"n1": 2.0, "n2": 2.0})
+        assert failed_with(shifted, "n2: the clock is off by +0.0000 s, not by +2.0000 s")
         assert shifted.details["n1"]["read_s"] == 2.0
-        assert troubled(await clocks(offered).verify_healed(), "n1: the clock is off by +2.0000 s")
-        assert (await clocks(offered).shift("f1", {"n1": 0.0, "n2": 0.0})).effective
-        assert (await clocks(offered).verify_healed()).effective
+        assert failed_with(await clocks(capabilities).verify_healed(), "n1: the clock is off by +2.0000 s")
+        assert (await clocks(capabilities).shift("f1", {"n1": 0.0, "n2": 0.0})).effective
+        assert (await clocks(capabilities).verify_healed()).effective
 
     do(site, work)
 
 
 def test_clocks_on_a_busy_machine() -> None:
-    """A server that is preempted between its clocks misreports, by another time each time; what it says twice is so."""
+    """Preemption between the two clock readings causes varying errors, so only a repeated value counts."""
     site = Site()
 
-    async def work(offered: Capabilities) -> None:
+    async def work(capabilities: Capabilities) -> None:
         site["n1"].preempted_s = [0.02, 0.5, 0.003, 0.04]
-        assert (await clocks(offered).shift("f1", {"n1": 2.0})).details["n1"]["read_s"] == 2.0
+        assert (await clocks(capabilities).shift("f1", {"n1": 2.0})).details["n1"]["read_s"] == 2.0
         site["n1"].preempted_s = [0.02, 0.0, 0.01, 0.0, 0.5]
-        assert troubled(await clocks(offered).verify_healed(), "n1: the clock is off by +2.0000 s")
+        assert failed_with(await clocks(capabilities).verify_healed(), "n1: the clock is off by +2.0000 s")
         assert site["n1"].preempted_s == [0.5], "read until two say the same"
 
     do(site, work)
@@ -268,15 +268,15 @@ def test_clocks_on_a_busy_machine() -> None:
 def test_silent_server_verifies_healing_but_not_skew(pid: int | None, state: str, shown: str) -> None:
     site = Site()
 
-    async def work(offered: Capabilities) -> None:
-        assert (await clocks(offered).shift("f1", {"n1": 3.0})).effective
+    async def work(capabilities: Capabilities) -> None:
+        assert (await clocks(capabilities).shift("f1", {"n1": 3.0})).effective
         site["n1"].pid, site["n1"].state = pid, state
-        assert troubled(await clocks(offered).shift("f2", {"n1": 1.0}), f"process state {shown}")
-        lifted = await clocks(offered).shift("f2", {"n1": 0.0})
-        assert lifted.effective
-        assert lifted.details["n1"] == {"set_s": 3.0, "process": shown}
+        assert failed_with(await clocks(capabilities).shift("f2", {"n1": 1.0}), f"process state {shown}")
+        healed = await clocks(capabilities).shift("f2", {"n1": 0.0})
+        assert healed.effective
+        assert healed.details["n1"] == {"set_s": 3.0, "process": shown}
         assert float(site["n1"].offset_file) == 3.0
-        assert troubled(await clocks(offered).verify_healed(), "n1: the server does not report its time")
+        assert failed_with(await clocks(capabilities).verify_healed(), "n1: the server does not report its time")
 
     do(site, work)
 
@@ -284,6 +284,6 @@ def test_silent_server_verifies_healing_but_not_skew(pid: int | None, state: str
 def test_unverified_steps_skip_reading_the_clock() -> None:
     site = Site()
     site["n1"].stuck_clock = True
-    stepped = do(site, lambda offered: clocks(offered).shift("f1", {"n1": 0.002}, prove=False))
+    stepped = do(site, lambda capabilities: clocks(capabilities).shift("f1", {"n1": 0.002}, prove=False))
     assert stepped.details == {"n1": {"set_s": 0.002}}
     assert site["n1"].offset_file == "+0.002000"

@@ -1,7 +1,6 @@
-"""Runs on an engine of the tests' own: on another machine, and restarted in the middle of a run.
+"""Runs on a private Docker engine that is remote, or restarts during the run.
 
-Its daemon is in a network namespace, the harness of some runs in another one, and a cable between them. This machine's
-own network is not touched.
+The daemon and the harness are in separate network namespaces joined by a veth pair, so the host's network is untouched.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ import pytest
 
 from raftstorm.checkers.history import decode
 from tests.command import command
-from tests.harness.cluster.daemon import Daemon, storage_driver, why_not
-from tests.harness.whole_runs import IMPATIENT, finish, left, lines, start, wait
+from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, leftovers, lines, start, wait
+from tests.harness.cluster.docker.daemon import Daemon, storage_driver, unavailable_reason
 
 pytestmark = pytest.mark.docker
 
@@ -31,7 +30,7 @@ URL: Final = f"tcp://{ENGINE}:2375"
 
 
 class Elsewhere:
-    """`through`: what starts a command on the machine that is not the engine's."""
+    """`through` is the command prefix that enters the harness's namespace."""
 
     def __init__(self, folder: Path) -> None:
         self.daemon = Daemon(folder, storage_driver(), also_on=[URL])
@@ -42,14 +41,14 @@ class Elsewhere:
         assert self._machine.stdout.readline() == b"up\n"
         self.through: Sequence[str] = ["nsenter", f"--target={self._machine.pid}", "--net"]
         cable = f"ip link add cable type veth peer name cable netns {self._machine.pid}"
-        for place, words in (
+        for backend, words in (
             (self.daemon.inside, cable),
             (self.daemon.inside, f"ip address add {ENGINE}/30 dev cable"),
             (self.daemon.inside, "ip link set cable up"),
             (self.through, f"ip address add {HERE}/30 dev cable"),
             (self.through, "ip link set cable up"),
         ):
-            subprocess.run([*place, *words.split()], check=True)
+            subprocess.run([*backend, *words.split()], check=True)
 
     def close(self) -> None:
         self.daemon.close()
@@ -59,7 +58,7 @@ class Elsewhere:
 
 @pytest.fixture(scope="module")
 def elsewhere(node_image: str) -> Iterator[Elsewhere]:
-    reason = why_not()
+    reason = unavailable_reason()
     if reason is not None:
         pytest.skip(reason)
     with TemporaryDirectory(prefix="raftstorm-") as folder:  # a socket's path must be short
@@ -77,21 +76,21 @@ def test_remote_engine(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
     process = start(tmp_path, *arguments, "--name", name, through=elsewhere.through, environment={"DOCKER_HOST": URL})
     code, out, err = finish(process)
     assert code == 0, out + err
-    told = json.loads((tmp_path / "results" / "runs" / name / "run.json").read_text())
-    assert {node["host"] for node in told["nodes"]} == {ENGINE}
+    result = json.loads((tmp_path / "results" / "runs" / name / "run.json").read_text())
+    assert {node["host"] for node in result["nodes"]} == {ENGINE}
     with closing(docker.DockerClient(elsewhere.daemon.url)) as engine:
-        assert left(engine, name) == []
+        assert leftovers(engine, name) == []
 
 
 def test_unreachable_nodes_fail_fast(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
-    """Its socket is here (as one that is forwarded is), and its machine is not."""
+    """The engine's socket is local, as if forwarded, but its published ports are not."""
     arguments = ["run", "--cluster", "docker", "--nodes", "1", "--name", name]
     environment = {"DOCKER_HOST": elsewhere.daemon.url}
     code, _, err = finish(start(tmp_path, *arguments, through=elsewhere.through, environment=environment))
     assert code == 3, err
     assert "cannot be reached (Connection refused): run raftstorm on the engine's machine" in err
     with closing(docker.DockerClient(elsewhere.daemon.url)) as engine:
-        assert left(engine, name) == []
+        assert leftovers(engine, name) == []
 
 
 FORWARD: Final = """
@@ -112,7 +111,7 @@ asyncio.run(main())
 
 
 def test_forwarded_engine_fails_fast(tmp_path: Path, name: str, elsewhere: Elsewhere) -> None:
-    """The address at which it is reached is not its machine's, so nothing can be published there."""
+    """The engine cannot publish ports on a forwarded address."""
     path = elsewhere.daemon.url.removeprefix("unix://")
     forward = [*elsewhere.through, sys.executable, "-c", FORWARD, HERE, path]
     arguments = ["run", "--cluster", "docker", "--nodes", "1", "--name", name]
@@ -125,7 +124,7 @@ def test_forwarded_engine_fails_fast(tmp_path: Path, name: str, elsewhere: Elsew
     assert code == 3, err
     assert f"The engine is reached at {HERE}, a forwarded address" in err
     with closing(docker.DockerClient(elsewhere.daemon.url)) as engine:
-        assert left(engine, name) == []
+        assert leftovers(engine, name) == []
 
 
 def test_daemon_restart(
@@ -135,12 +134,17 @@ def test_daemon_restart(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """On whose machine the harness is this time."""
     daemon, history = elsewhere.daemon, tmp_path / "results" / "runs" / name / "history.jsonl"
     environment = {"DOCKER_HOST": daemon.url}
     arguments = ["run", "--cluster", "docker", "--nodes", "1", "--time-limit", "6", "--nemesis", "none", "--rate", "60"]
     process = start(
-        tmp_path, *arguments, "--name", name, through=daemon.inside, environment=environment, program=IMPATIENT
+        tmp_path,
+        *arguments,
+        "--name",
+        name,
+        through=daemon.inside,
+        environment=environment,
+        program=SHORT_HEAL_DEADLINE,
     )
     wait(lambda: lines(history) > 300, "300 events", process)
     daemon.stop()
@@ -154,4 +158,4 @@ def test_daemon_restart(
     monkeypatch.setenv("DOCKER_HOST", daemon.url)
     assert command("clean") == 0, capsys.readouterr().err
     with closing(docker.DockerClient(daemon.url)) as engine:
-        assert left(engine, name) == []
+        assert leftovers(engine, name) == []

@@ -35,8 +35,8 @@ def client() -> Iterator[docker.DockerClient]:
         yield client
 
 
-def left(client: docker.DockerClient, name: str) -> tuple[int, int, int]:
-    """How many containers, networks and volumes of this run there are."""
+def count_resources(client: docker.DockerClient, name: str) -> tuple[int, int, int]:
+    """Count the run's containers, networks and volumes."""
     filters = {"label": f"{RUN_LABEL}={name}"}
     return (
         len(client.api.containers(all=True, filters=filters)),
@@ -46,7 +46,7 @@ def left(client: docker.DockerClient, name: str) -> tuple[int, int, int]:
 
 
 async def kill(node: Node, pid: int | None) -> None:
-    """A process that waits for the disk dies only after that, and `kill` does not wait for it."""
+    """Kill a process and wait for it, since one that is blocked on I/O does not exit at once."""
     dead = f"kill -KILL {pid}; until ! kill -0 {pid} 2>/dev/null; do sleep 0.01; done"
     assert await node.control.run(f"timeout 30 sh -c '{dead}'") == (0, "", "")
 
@@ -57,7 +57,7 @@ def test_up_and_down_leaves_nothing(name: str, node_image: str, client: docker.D
         cluster = DockerCluster(name, ["n1", "n2"], image=node_image)
         await cluster.up()
         try:
-            assert left(client, name) == (2, 1, 4)  # two volumes a node
+            assert count_resources(client, name) == (2, 1, 4)  # two volumes per node
             assert [node.name for node in cluster.nodes] == ["n1", "n2"]
             first, second = cluster.nodes
             assert (await first.control.run("hostname")).stdout == "n1\n"
@@ -69,7 +69,7 @@ def test_up_and_down_leaves_nothing(name: str, node_image: str, client: docker.D
         finally:
             await cluster.down()
         await cluster.down()
-        assert left(client, name) == (0, 0, 0)
+        assert count_resources(client, name) == (0, 0, 0)
 
     asyncio.run(main())
 
@@ -103,7 +103,7 @@ def test_concurrent_clusters_need_distinct_names(name: str, node_image: str, cli
             await asyncio.gather(first.down(), second.down())
 
     asyncio.run(main())
-    assert left(client, name + "-a") == left(client, name + "-b") == (0, 0, 0)
+    assert count_resources(client, name + "-a") == count_resources(client, name + "-b") == (0, 0, 0)
 
 
 @docker_test
@@ -148,7 +148,7 @@ def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> N
 def test_next_run_removes_a_dead_harness_cluster(
     name: str, node_image: str, client: docker.DockerClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Other tests' clusters are there too, all of them alive: they stay."""
+    """The live clusters of other tests are kept."""
 
     def clean(chosen: cleanup.LabelFilter) -> CleanupResult:
         return cleanup.remove(client, chosen, run=name)
@@ -164,7 +164,7 @@ def test_next_run_removes_a_dead_harness_cluster(
         assert name in cleanup.leftovers(client)
         assert not clean(cleanup._crashed), "a cluster that is to be kept is not taken by the next run"
         assert clean(cleanup._abandoned).containers == [f"raftstorm-{name}-n1"]
-        assert left(client, name) == (0, 0, 0)
+        assert count_resources(client, name) == (0, 0, 0)
         await cluster.down()
 
     asyncio.run(main())
@@ -176,12 +176,12 @@ def test_missing_image(name: str, client: docker.DockerClient) -> None:
         require("nobody/nothing:1")
     with pytest.raises(BadInput, match="no image nobody/nothing:1 here"):
         asyncio.run(DockerCluster(name, ["n1"], image="nobody/nothing:1").up())
-    assert left(client, name) == (0, 0, 0)
+    assert count_resources(client, name) == (0, 0, 0)
 
 
 @docker_test
 def test_image_without_sshd(name: str, node_image: str, client: docker.DockerClient) -> None:
-    """Whatever fails on the way up, what was made is taken away again."""
+    """A failed start removes everything that it created."""
     tag = f"raftstorm/test:{name}"
     api = client.api
     container = api.create_container(node_image, command=["true"], labels={RUN_LABEL: name})
@@ -190,7 +190,7 @@ def test_image_without_sshd(name: str, node_image: str, client: docker.DockerCli
     try:
         with pytest.raises(CannotRun, match=r"node n1 exited immediately: no\.|n1 could not be controlled"):
             asyncio.run(DockerCluster(name, ["n1"], image=tag).up())
-        assert left(client, name) == (0, 0, 0)
+        assert count_resources(client, name) == (0, 0, 0)
     finally:
         client.images.remove(tag)
 
@@ -207,11 +207,11 @@ def test_cancelled_during_startup(name: str, node_image: str, client: docker.Doc
             await task
 
     asyncio.run(main())
-    assert left(client, name) == (0, 0, 0)
+    assert count_resources(client, name) == (0, 0, 0)
 
 
 @pytest.mark.parametrize(
-    ("host", "sentence"),
+    ("host", "message"),
     [
         (
             "unix:///nonexistent/docker.sock",
@@ -221,8 +221,8 @@ def test_cancelled_during_startup(name: str, node_image: str, client: docker.Doc
         ("nonsense", r"No Docker engine answers at nonsense"),
     ],
 )
-def test_no_engine(host: str, sentence: str, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+def test_no_engine(host: str, message: str, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setenv("DOCKER_HOST", host)
-    with pytest.raises(CannotRun, match=sentence) as caught:
+    with pytest.raises(CannotRun, match=message) as caught:
         asyncio.run(DockerCluster(name, ["n1"], image="any").up())
     assert len(str(caught.value).splitlines()) == 1

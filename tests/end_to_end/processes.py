@@ -1,4 +1,4 @@
-"""`raftstorm run` in a process of its own, as a user makes runs."""
+"""Starts `raftstorm run` in a subprocess, as a user would."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from raftstorm.harness.cluster.docker.engine import RUN_LABEL
 from tests.paths import ROOT
 
 DEADLINE_S: Final = 300.0
-"""Only a run that hangs takes so long, however busy the machine is."""
+"""Only a hung run takes this long, even on a busy machine."""
 QUICK: Final = ["--nodes", "3", "--time-limit", "5", "--rate", "100"]
 MAIN: Final = "from raftstorm.harness.cli import main; main()"
-IMPATIENT: Final = f"from raftstorm.harness.nemesis import nemesis; nemesis.HEAL_DEADLINE_S = 3; {MAIN}"
-"""For runs in which the test breaks something for good: trying to heal it for half a minute shows nothing more."""
+SHORT_HEAL_DEADLINE: Final = f"from raftstorm.harness.nemesis import nemesis; nemesis.HEAL_DEADLINE_S = 3; {MAIN}"
+"""Shortens the healing deadline, for tests that break something permanently."""
 
 
 def start(
@@ -30,7 +30,7 @@ def start(
     through: Sequence[str] = (),
     program: str = MAIN,
 ) -> subprocess.Popen[str]:
-    """In that folder; `environment`: beside this process's own; `through`: a command that starts it."""
+    """Start a run in a directory. `environment` adds variables, and `through` is a command prefix."""
     return subprocess.Popen(
         [*through, sys.executable, "-c", program, *arguments],
         cwd=folder,
@@ -42,7 +42,7 @@ def start(
 
 
 def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
-    """Exit code, stdout and stderr."""
+    """Wait for the process, and return its exit code, stdout and stderr."""
     try:
         out, err = process.communicate(timeout=DEADLINE_S)
     except subprocess.TimeoutExpired:
@@ -56,8 +56,8 @@ def run(folder: Path, *arguments: str, environment: Mapping[str, str] | None = N
     return finish(start(folder, *arguments, environment=environment))
 
 
-def left(engine: docker.DockerClient, name: str) -> list[str]:
-    """What carries the run's label."""
+def leftovers(engine: docker.DockerClient, name: str) -> list[str]:
+    """Return the Docker resources that have the run's label."""
     chosen = {"label": f"{RUN_LABEL}={name}"}
     containers = engine.containers.list(all=True, filters=chosen, ignore_removed=True)
     networks = engine.networks.list(filters=chosen)
@@ -66,7 +66,7 @@ def left(engine: docker.DockerClient, name: str) -> list[str]:
 
 
 def wait(condition: Callable[[], bool], what: str, process: subprocess.Popen[str] | None = None) -> None:
-    """`process`: what is to bring it about."""
+    """Wait for a condition that `process` should bring about."""
     deadline = time.monotonic() + DEADLINE_S
     while not condition():
         if process is not None and (process.poll() is not None or time.monotonic() > deadline):

@@ -21,8 +21,8 @@ from raftstorm.harness.world.real import RealWorld
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-class Asking(LineSession):
-    """A server that waits to be asked."""
+class HelloSession(LineSession):
+    """A session for a server that sends no greeting."""
 
     hello = b"0"
 
@@ -38,7 +38,7 @@ async def echoes(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 
 async def dead(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """As a published port is whose server is down: it accepts, and closes or says nothing."""
+    """Accept and then close or stay silent, like the published port of a dead server."""
     await reader.read()
 
 
@@ -48,7 +48,7 @@ async def hangs_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -
 
 
 async def late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answers the first request when nobody waits any more."""
+    """Respond to the first request only after the client has timed out."""
     writer.write(b"hello\n")
     while line := await reader.readline():
         if line == b"1\n":
@@ -56,8 +56,10 @@ async def late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
         writer.write(line)
 
 
-def asked(serve: Serve, requests: Sequence[bytes], session_class: type[LineSession] = LineSession) -> list[object]:
-    """What came of each request, one after another on one session."""
+def outcomes_of(
+    serve: Serve, requests: Sequence[bytes], session_class: type[LineSession] = LineSession
+) -> list[object]:
+    """Send the requests over one session and return their outcomes."""
 
     async def served(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer):
@@ -85,9 +87,9 @@ def asked(serve: Serve, requests: Sequence[bytes], session_class: type[LineSessi
     ("serve", "session_class", "came"),
     [
         (greets, LineSession, [1, 2]),
-        (echoes, Asking, [1, 2]),
+        (echoes, HelloSession, [1, 2]),
         (dead, LineSession, [Definite, Definite]),
-        (dead, Asking, [Definite, Definite]),
+        (dead, HelloSession, [Definite, Definite]),
         (hangs_up, LineSession, [Indefinite, Indefinite]),
         (late, LineSession, [Indefinite, 2]),
     ],
@@ -95,14 +97,14 @@ def asked(serve: Serve, requests: Sequence[bytes], session_class: type[LineSessi
 def test_failures_are_definite_until_the_request_is_sent(
     serve: Serve, session_class: type[LineSession], came: list[object]
 ) -> None:
-    assert asked(serve, [b"1", b"2"], session_class) == came
+    assert outcomes_of(serve, [b"1", b"2"], session_class) == came
 
 
 def test_a_malformed_response_is_indeterminate() -> None:
-    assert asked(greets, [b"{", b"2"]) == [Indefinite, 2]
+    assert outcomes_of(greets, [b"{", b"2"]) == [Indefinite, 2]
 
 
-class Own(BaseSystem):
+class MinimalSystem(BaseSystem):
     name = "own"
 
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None: ...
@@ -116,29 +118,29 @@ class Own(BaseSystem):
         return None
 
 
-class Buggy(Own):
+class Buggy(MinimalSystem):
     def bugs(self, options: Mapping[str, Any]) -> Mapping[str, Bug]:
         return {"forgets": Bug(name="forgets", description="It forgets.")}
 
 
 def test_only_three_methods_are_required() -> None:
-    assert Own.__abstractmethods__ == frozenset()
+    assert MinimalSystem.__abstractmethods__ == frozenset()
     assert BaseSystem.__abstractmethods__ == {"install", "start", "connect"}
 
 
 @pytest.mark.parametrize(
-    ("system", "options", "sentence"),
+    ("system", "options", "message"),
     [
-        (Own(), {"source": "folder"}, "--system own does not support --node-source"),
-        (Own(), {"bug": "forgets"}, "There is no bug of own named 'forgets': there are: none."),
+        (MinimalSystem(), {"source": "folder"}, "--system own does not support --node-source"),
+        (MinimalSystem(), {"bug": "forgets"}, "There is no bug of own named 'forgets': there are: none."),
         (Buggy(), {"bug": "forget"}, "did you mean 'forgets'?"),
         (Buggy(), {"bug": "forgets", "source": None}, None),
     ],
 )
-def test_invalid_options(system: BaseSystem, options: dict[str, Any], sentence: str | None) -> None:
-    if sentence is None:
+def test_invalid_options(system: BaseSystem, options: dict[str, Any], message: str | None) -> None:
+    if message is None:
         system.check(options)
         return
     with pytest.raises(BadInput) as refused:
         system.check(options)
-    assert sentence in str(refused.value)
+    assert message in str(refused.value)

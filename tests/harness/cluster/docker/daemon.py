@@ -15,8 +15,8 @@ DEADLINE_S = 60.0
 NEEDED = ("dockerd", "unshare", "nsenter", "ip")
 
 
-def why_not() -> str | None:
-    """Why there can be none here."""
+def unavailable_reason() -> str | None:
+    """Return why a private daemon cannot run here, if it cannot."""
     if os.geteuid() != 0:
         return "a Docker daemon of the test's own takes root"
     missing = [program for program in NEEDED if shutil.which(program) is None]
@@ -24,7 +24,7 @@ def why_not() -> str | None:
 
 
 class Daemon:
-    """`also_on`: another address on which it listens, beside its socket."""
+    """`also_on` is an additional listening address."""
 
     def __init__(self, folder: Path, storage_driver: str, *, also_on: Sequence[str] = ()) -> None:
         self._folder = folder
@@ -45,7 +45,7 @@ class Daemon:
 
     @property
     def inside(self) -> Sequence[str]:
-        """What starts a command where the daemon's published ports are."""
+        """The command prefix that enters the daemon's network namespace."""
         return ["nsenter", f"--target={self._namespace.pid}", "--net"]
 
     def start(self) -> None:
@@ -60,13 +60,13 @@ class Daemon:
                 stderr=log,
             )
         deadline = time.monotonic() + DEADLINE_S
-        while not self._answers():
+        while not self._responds():
             assert self._process.poll() is None, (self._folder / "log").read_text()[-2000:]
             assert time.monotonic() < deadline, "the daemon does not answer"
             time.sleep(0.1)
 
     def stop(self) -> None:
-        """Containers end with it. Safe to call twice."""
+        """Stop the daemon and its containers. Idempotent."""
         if self._process is not None:
             self._process.send_signal(signal.SIGTERM)
             self._process.wait(DEADLINE_S)
@@ -78,18 +78,18 @@ class Daemon:
         self._namespace.communicate()
 
     def load(self, image: str) -> None:
-        """From this machine's own engine."""
+        """Copy an image from the host's engine."""
         saved = self._folder / "image.tar"
         subprocess.run(["docker", "save", "--output", str(saved), image], check=True)
         subprocess.run(["docker", "--host", self.url, "load", "--quiet", "--input", str(saved)], check=True)
         saved.unlink()
 
-    def _answers(self) -> bool:
-        asked = subprocess.run(["docker", "--host", self.url, "version"], capture_output=True, check=False)
-        return asked.returncode == 0
+    def _responds(self) -> bool:
+        requested = subprocess.run(["docker", "--host", self.url, "version"], capture_output=True, check=False)
+        return requested.returncode == 0
 
 
 def storage_driver() -> str:
-    """Of this machine's engine."""
-    said = subprocess.run(["docker", "info", "--format", "{{json .Driver}}"], capture_output=True, check=True).stdout
-    return str(json.loads(said))
+    """Return the storage driver of the host's engine."""
+    output = subprocess.run(["docker", "info", "--format", "{{json .Driver}}"], capture_output=True, check=True).stdout
+    return str(json.loads(output))

@@ -1,4 +1,4 @@
-"""What breaks under a run from outside: it ends in a sentence, unknown at best, and what was recorded is kept."""
+"""External failures end a run with a clear message and no valid verdict, and the recorded data is kept."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.cluster.local import run_directories
 from tests.command import command
 from tests.end_to_end.cleanup.machine import processes_of
-from tests.harness.whole_runs import IMPATIENT, finish, left, lines, run, start, wait
+from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, leftovers, lines, run, start, wait
 
 FEW_BYTES = 300_000
 
 
 @pytest.mark.docker
 @pytest.mark.usefixtures("node_image")
-def test_a_container_that_is_removed_by_hand(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
+def test_container_is_removed_during_the_run(tmp_path: Path, name: str, engine: docker.DockerClient) -> None:
     history = tmp_path / "results" / "runs" / name / "history.jsonl"
     arguments = ["--cluster", "docker", "--nodes", "3", "--time-limit", "6", "--rate", "60", "--name", name]
-    process = start(tmp_path, "run", *arguments, program=IMPATIENT)
+    process = start(tmp_path, "run", *arguments, program=SHORT_HEAL_DEADLINE)
     wait(lambda: lines(history) > 300, "300 events", process)
     engine.containers.get(f"raftstorm-{name}-n2").remove(force=True)
     code, out, err = finish(process)
     assert code == 2, err
     assert "Traceback" not in err
     assert "n2" in out + err
-    trouble = json.loads((history.parent / "run.json").read_text())["trouble"]
-    assert "n2" in trouble
+    error = json.loads((history.parent / "run.json").read_text())["trouble"]
+    assert "n2" in error
     assert len(decode(history.read_bytes()).events) > 300
-    assert left(engine, name) == []
+    assert leftovers(engine, name) == []
 
 
 @pytest.fixture
@@ -51,9 +51,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", str(folder)], check=True)
 
 
-def test_results_on_a_disk_that_is_full(
-    tmp_path: Path, name: str, small_disk: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_results_disk_is_full(tmp_path: Path, name: str, small_disk: Path, capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["--cluster", "local", "--nodes", "3", "--time-limit", "30", "--rate", "1000", "--name", name]
     code, out, err = run(tmp_path, "run", *arguments, "--results", str(small_disk))
     assert code in (2, 3), err

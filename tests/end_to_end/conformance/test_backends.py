@@ -1,0 +1,127 @@
+"""Runs the conformance checks on every backend.
+
+By default, only the simulator runs every variant. Local processes run a sample, and Docker and SSH rely on
+tests/harness/nemesis and tests/harness/cluster. This runs everything on every backend:
+
+    pytest -n 1 -m slow tests/end_to_end/conformance
+"""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Callable, Collection, Iterator
+
+import pytest
+
+from raftstorm.harness import plugins
+from raftstorm.harness.cluster.local import faulty_disk
+from raftstorm.harness.nemesis.commands import load_kinds
+from raftstorm.harness.nemesis.fault import FaultKind
+from raftstorm.harness.nemesis.variant_subset import VariantSubset, restrict_variants
+from raftstorm.harness.node.capabilities import Capabilities
+from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES, available_capabilities, limited_variants
+from tests.end_to_end.conformance import checks
+from tests.end_to_end.conformance.sites import BACKENDS, Check, Site, on_local, on_one_local
+
+EXTRA_CHECKS: dict[str, tuple[Check, ...]] = {
+    "network": (checks.cuts_add_up, checks.cuts_may_begin_at_once, checks.one_way_is_one_way),
+    "processes": (
+        checks.killed_servers_are_gone,
+        checks.paused_servers_are_silent,
+        checks.restarts_report_their_kills,
+    ),
+    "clocks": (checks.clocks_add_up_and_outlive_servers,),
+}
+"""Additional checks, by the capability that they need."""
+ON_DISKS = ("disk", "power")
+"""The kinds that need faulty disks. tests/harness/nemesis/test_disks_on_nodes.py tests some of their variants by
+default.
+"""
+MARKS = {
+    "docker": [pytest.mark.docker, pytest.mark.slow],
+    "ssh": [pytest.mark.docker, pytest.mark.slow],
+    "local": [pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")],
+}
+
+
+def kinds_of(backend: str) -> dict[str, FaultKind]:
+    kinds = restrict_variants(
+        load_kinds(plugins.names("fault")),
+        limited_variants(backend, faulty_disks=backend == "docker" or not faulty_disk.unavailable_reason()),
+    )
+    return {name: kind for name, kind in kinds.items() if kind.needs in available_capabilities(backend)}
+
+
+def in_turn(*checks: Check) -> Check:
+    """Combine checks to run on one cluster."""
+
+    async def check(site: Site) -> None:
+        for each in checks:
+            await each(site)
+
+    return check
+
+
+def cases() -> Iterator[object]:
+    for backend in BACKENDS:
+        marks = MARKS.get(backend, [])
+        claimed = tuple(name for name in available_capabilities(backend) if backend != "local" or name != "power")
+        yield pytest.param(
+            backend, in_turn(checks.starts, checks.offers(claimed)), id=f"{backend}: what it claims", marks=marks
+        )
+        for claim in claimed:
+            if claim in EXTRA_CHECKS:
+                yield pytest.param(backend, in_turn(*EXTRA_CHECKS[claim]), id=f"{backend}: {claim}", marks=marks)
+        yield pytest.param(backend, checks.many_faults_at_once, id=f"{backend}: many at once", marks=marks)
+        for name, kind in kinds_of(backend).items():
+            if backend == "local" and name in ON_DISKS:
+                continue
+            every = marks if backend == "sim" else [*marks, pytest.mark.slow]
+            yield pytest.param(backend, checks.every_variant(kind), id=f"{backend}: every {name}", marks=every)
+            if backend == "local":
+                some = VariantSubset(kind, covering_variants(kind.variants))
+                yield pytest.param(backend, checks.every_variant(some), id=f"{backend}: some {name}", marks=marks)
+
+
+def covering_variants(variants: Collection[str]) -> tuple[str, ...]:
+    """Choose a few variants that cover every shape and every target."""
+    chosen: list[str] = []
+    missing = {word for name in variants for word in name.split("-")}
+    while missing:
+        chosen.append(max(variants, key=lambda name: len(missing.intersection(name.split("-")))))
+        missing.difference_update(chosen[-1].split("-"))
+    return tuple(chosen)
+
+
+def test_sample_covers_every_shape_and_target() -> None:
+    everyone = ("one", "leader", "all")
+    names = [f"{shape}-{targets}" for shape in ("jump-back", "jump-forward", "drift") for targets in everyone]
+    assert covering_variants(names) == ("jump-back-one", "jump-forward-leader", "drift-all")
+
+
+def test_backends_match_the_cluster_option() -> None:
+    assert set(BACKENDS) <= set(BACKEND_CAPABILITIES)
+    assert {claim for claims in BACKEND_CAPABILITIES.values() for claim in claims} <= set(
+        Capabilities.__dataclass_fields__
+    )
+
+
+@pytest.fixture(scope="module")
+def on_local_nodes() -> Iterator[Callable[[Check], None]]:
+    """Share one five-node cluster, since starting it takes longer than most checks."""
+    with on_one_local(faulty_disks=False) as do:
+        yield do
+
+
+@pytest.mark.parametrize(("backend", "check"), list(cases()))
+def test_backend_supports_its_capabilities(backend: str, check: Check, request: pytest.FixtureRequest) -> None:
+    do = request.getfixturevalue("on_local_nodes") if backend == "local" else BACKENDS[backend]
+    do(check)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=MARKS["local"]) for name in ON_DISKS if name in kinds_of("local")]
+)
+def test_every_disk_fault_on_local_nodes(name: str) -> None:
+    on_local(checks.every_variant(kinds_of("local")[name]))
