@@ -19,7 +19,7 @@ from raftstorm.results.store import RunFolder
 NOT_REPLAYED: Final = frozenset({"name", "results", "runs", "keep", "schedule", "opens", "unattended"})
 """Options that a replay does not inherit."""
 _DATA_OPTIONS: Final = frozenset(
-    {"cluster", "concurrency", "fork", "read-mode", "judge-reads", "schedule-shape", "services"}
+    {"cluster", "concurrency", "fork", "read-mode", "judge-reads", "schedule-shape", "services", "node-settings"}
 )
 _NAME_OPTIONS: Final = frozenset({"system", "workload", "nemesis", "checker", "bug"})
 """Options that are safe when they select something installed by its plain name, rather than a file or a module."""

@@ -1,0 +1,111 @@
+"""Each mechanism of the search finds a planted bug that the same runs miss without it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from raftstorm.harness.nemesis.variant_subset import VariantSubset
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.simulation import tunables
+from raftstorm.harness.simulation.simulate import Simulation, simulate
+from raftstorm.node_image.driver.effects import Remove
+from raftstorm.node_image.driver.group_commit import SNAPSHOT_FILE, GroupCommit
+from raftstorm.node_image.raft.log import Log
+from raftstorm.node_image.raft.membership import Membership
+from raftstorm.node_image.raft.replication import Replication
+from tests.harness.simulation.triggers.helpers import plan, step, trigger
+
+SEEDS = range(1, 4)
+
+
+def finds_bug(plans: Iterable[Plan]) -> bool:
+    return any(simulate(each).findings for each in plans)
+
+
+def random_faults(kinds: str, **options: Any) -> Iterable[Plan]:
+    return (plan(nemesis=kinds, nemesis_interval=1.0, seed=seed, **options) for seed in SEEDS)
+
+
+def random_chains(variant: str, **options: Any) -> Iterable[Plan]:
+    for seed in range(1, 13):
+        every = plan(nemesis="trigger", nemesis_interval=1.0, seed=seed, **options)
+        yield replace(every, kinds={"trigger": VariantSubset(every.kinds["trigger"], (variant,))})
+
+
+def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(monkeypatch: pytest.MonkeyPatch) -> None:
+    options = {"node_settings": "snapshot_every_entries=20,segment_bytes=200"}
+    at_the_event = plan(trigger(step("save-snapshot", "kill"), at_s=2.0), **options)
+    assert not finds_bug([at_the_event])
+    save = GroupCommit.save
+
+    def remove_then_save(self: Any, snapshot: Any) -> list[Any]:
+        exists, self.has_saved = getattr(self, "has_saved", False), True
+        return [*[Remove(SNAPSHOT_FILE)] * exists, *save(self, snapshot)]
+
+    monkeypatch.setattr(GroupCommit, "save", remove_then_save)
+    assert finds_bug([at_the_event])
+    assert not finds_bug(random_faults("kill", **options))
+
+
+def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(monkeypatch: pytest.MonkeyPatch) -> None:
+    merge = Log.merge
+
+    def merge_recent(self: Log, previous_index: int, previous_term: int, entries: Any) -> Any:
+        assert previous_index > self.committed - 60
+        return merge(self, previous_index, previous_term, entries)
+
+    monkeypatch.setattr(Log, "merge", merge_recent)
+    assert finds_bug(random_chains("replay", time_limit=8.0))
+    assert not finds_bug(random_faults("packets,pause", time_limit=8.0))
+
+
+def test_tiny_limits_find_an_entry_that_never_fits_a_message(monkeypatch: pytest.MonkeyPatch) -> None:
+    plans = (plan(swarm=True, nemesis="none", time_limit=1.0, seed=seed) for seed in range(100))
+    tiny = next(
+        each for each in plans if "max_bytes_per_message=1" in Simulation(each).outcome.experiment.node_settings
+    )
+    assert not finds_bug([tiny])
+    original = Log.slice
+
+    def slice_strictly(self: Log, first: int, max_entries: int, max_bytes: int) -> Any:
+        entries, size = original(self, first, max_entries, max_bytes)
+        assert size <= max_bytes
+        return entries, size
+
+    monkeypatch.setattr(Log, "slice", slice_strictly)
+    assert finds_bug([tiny])
+    monkeypatch.setattr(tunables, "SHARES", (0.0,))
+    assert not finds_bug([tiny])
+
+
+def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypatch: pytest.MonkeyPatch) -> None:
+    removes_leader = Membership.removes_leader.fget
+
+    def is_no_member(self: Any) -> bool:
+        return removes_leader(self) and self._state.id not in self._state.configuration.learners
+
+    monkeypatch.setattr(Membership, "removes_leader", property(is_no_member))
+    assert finds_bug(random_chains("demote"))
+    assert not finds_bug(random_faults("membership"))
+
+
+def test_replacement_within_a_term_finds_a_leader_that_remembers_the_old_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    forget_removed, configuration_changed = Replication.forget_removed, Replication.configuration_changed
+    forgotten: dict[Replication, dict[str, Any]] = {}
+
+    def remember(self: Any) -> None:
+        forgotten.setdefault(self, {}).update(self.progress)
+        forget_removed(self)
+
+    def recall(self: Any) -> None:
+        self.progress |= {peer: old for peer, old in forgotten.get(self, {}).items() if peer in self._state.peers}
+        configuration_changed(self)
+
+    monkeypatch.setattr(Replication, "forget_removed", remember)
+    monkeypatch.setattr(Replication, "configuration_changed", recall)
+    assert finds_bug(random_chains("replace"))
+    assert not finds_bug(random_faults("replace,membership"))
