@@ -30,8 +30,8 @@ EXTREMES: Final[Mapping[str, tuple[float, ...]]] = {
     "snapshot_chunk_bytes": (100,),
     "session_ttl_entries": (5, 50),
     "segment_bytes": (1, 200),
-    "read_timeout_s": (0.01, 0.3),
-    "forward_timeout_s": (0.01, 0.3),
+    "read_timeout_s": (0.25, 1.0),  # a healthy cluster with slow disks must still be able to respond
+    "forward_timeout_s": (0.25, 1.0),
 }
 EXCLUDED: Final[Mapping[str, str]] = {
     "node": "identifies the node",

@@ -18,6 +18,7 @@ from raftstorm.harness.nemesis.trigger import FAULT, restrict_steps, simpler_ste
 from raftstorm.harness.node.trigger_steps import ACTIONS, EVENTS, MESSAGE_KINDS
 from raftstorm.harness.script import Script, write_script
 from raftstorm.harness.simulation.interface import MessageKind
+from raftstorm.node_image.raft.log import Log
 from tests.command import command
 from tests.harness.simulation.triggers.helpers import step, trigger
 
@@ -81,14 +82,21 @@ def test_exported_triggers_fire_at_the_same_events() -> None:
     assert fired("second") == fired("first")
 
 
-def test_shrinking_removes_needless_steps_and_settings() -> None:
+def test_shrinking_removes_needless_steps_and_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    merge = Log.merge
+
+    def reject_duplicates(self: Log, previous_index: int, previous_term: int, entries: Any) -> Any:
+        assert previous_index >= self.committed
+        return merge(self, previous_index, previous_term, entries)
+
+    monkeypatch.setattr(Log, "merge", reject_duplicates)
     steps = (
         step("commit", "duplicate", target="all", only="timeout_now"),
         step("commit", "replay", 1.0, target="all", age=0.5, skip=1),
         step("commit", "slow-disk"),
     )
     Path("s.toml").write_text(write_script(Script((trigger(*steps, at_s=1.0, until_s=2.5),))))
-    options = ("--time-limit", "2.5", "--bug", "cut-at-every-append", "--node-settings", "max_pending=500")
+    options = ("--time-limit", "2.5", "--node-settings", "max_pending=500")
     assert command("run", *SHORT, *options, "--schedule", "s.toml", "--name", "r") == 1
     assert command("shrink", "r", "--jobs", "1") in (0, 1)
     text = Path("results/runs/r-small/schedule.toml").read_text()
