@@ -13,6 +13,7 @@ from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.live.control_client import ControlClient, select_run
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
+from raftstorm.results.phases import phase_label
 from raftstorm.results.sanitize import printable
 
 FOLLOW: Final = "--follow"
@@ -71,7 +72,7 @@ def follow(client: ControlClient, as_json: bool = False) -> dict[str, Any] | Non
 
 def format_event(event: dict[str, Any]) -> str:
     at = "" if event.get("at_s") is None else f"{event['at_s']:8.3f} s  "
-    return f"{at}{event['text']}"
+    return at + (phase_label(event["text"]) if event.get("event") == "phase" else str(event["text"]))
 
 
 def _stop(client: ControlClient, as_json: bool) -> None:

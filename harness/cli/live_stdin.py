@@ -66,7 +66,7 @@ def _print_events(client: ControlClient) -> dict[str, Any] | None:
 
 
 def _show(event: dict[str, Any]) -> None:
-    if event.get("event") not in (*REDUNDANT_EVENTS, None):
+    if event.get("event") not in (*REDUNDANT_EVENTS, "end", None):  # the summary follows `end`
         echo(format_event(event))
 
 

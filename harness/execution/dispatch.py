@@ -23,6 +23,7 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
+from raftstorm.results.phases import phase_label
 from raftstorm.results.sanitize import encodable
 from raftstorm.results.store import RunFolder, create
 
@@ -155,7 +156,7 @@ def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Displa
 
 def _describe_progress(phase: str, now_s: float, time_limit_s: float) -> str:
     of = f" of {time_limit_s:.0f}" if phase == "main" else ""
-    return f"{phase}: {min(now_s, time_limit_s) if of else now_s:.0f}{of} virtual seconds"
+    return f"{phase_label(phase)}: {min(now_s, time_limit_s) if of else now_s:.0f}{of} virtual seconds"
 
 
 def _check(

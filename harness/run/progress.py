@@ -17,6 +17,7 @@ from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.run.checking.budgets import KEY_PROGRESS
+from raftstorm.results.phases import phase_label
 from raftstorm.results.sanitize import for_terminal, printable
 
 REFRESH_S = 0.25
@@ -47,7 +48,7 @@ class Progress:
     _samples: list[tuple[float, int]] = field(default_factory=list)
 
     def begin(self, phase: str, seconds: float | None = None) -> None:
-        self.phase, self.phase_seconds, self.phase_began_s, self.detail = phase, seconds, self.now_s(), ""
+        self.phase, self.phase_seconds, self.phase_began_s, self.detail = phase_label(phase), seconds, self.now_s(), ""
 
     def note(self, detail: str) -> None:
         self.detail = detail

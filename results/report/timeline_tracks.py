@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.results.phases import phase_label
 from raftstorm.results.report.leadership import Sample, by_node, spans
 from raftstorm.results.report.untrusted_values import mappings, microseconds, plain, whole
 
@@ -61,7 +62,11 @@ def phases(*sources: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Returns the run's phases from the first source that has any."""
     for source in sources:
         rows = [
-            {"name": plain(phase.get("name") or "", 40), "from": microseconds(begin), "to": microseconds(end)}
+            {
+                "name": phase_label(plain(phase.get("name") or "", 40)),
+                "from": microseconds(begin),
+                "to": microseconds(end),
+            }
             for phase in mappings(source.get("phases"))
             if (begin := whole(phase.get("begin"))) is not None and (end := whole(phase.get("end"))) is not None
         ]

@@ -1,7 +1,7 @@
-"""Run folders made up for the tests of the report: a cluster imagined well enough to look real, from one seed.
+"""Generates realistic run directories from a seed.
 
-Keys are atomic registers; clients take turns on virtual time; a partition cuts off the leader, clocks jump, a node is
-killed and one is paused. Into the invalid run a stale read is put by hand.
+Keys are atomic registers. A partition isolates the leader, clocks jump, one node is killed and another is paused. The
+invalid variant contains a planted stale read.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ FAULTS = [
 
 
 @dataclass
-class Story:
-    """A run while it is made up. Events are collected with their time, and numbered at the end."""
+class RunBuilder:
+    """Builds a run. Events are collected with their times and numbered at the end."""
 
     seed: int
     length_ns: int
@@ -64,7 +64,7 @@ class Story:
         return any(begin <= time <= end for begin, end in self._troubled)
 
 
-def clients(story: Story, operations: int, concurrency: int, keys: list[str]) -> None:
+def clients(story: RunBuilder, operations: int, concurrency: int, keys: list[str]) -> None:
     """Operations spread over the run; an unknown outcome retires its process."""
     rng, state, written = story.rng, dict.fromkeys(keys, 0), dict.fromkeys(keys, 0)
     step = story.length_ns * concurrency // max(operations, 1)
@@ -119,7 +119,7 @@ def _values(
     }
 
 
-def faults(story: Story) -> None:
+def faults(story: RunBuilder) -> None:
     for number, (kind, variant, targets, begin, end) in enumerate(FAULTS, 1):
         common = {"process": "nemesis", "f": kind, "fault": f"f{number}"}
         for action, at in (("begin", begin), ("end", end)):
@@ -142,9 +142,8 @@ def _evidence(action: str) -> dict[str, Any]:
     }
 
 
-def stale_read(story: Story) -> dict[str, list[int]]:
-    """While the partition isolates n1: a write acknowledged by the others, then a read from n1 of what was before.
-    Returns the times of the three invocations."""
+def stale_read(story: RunBuilder) -> dict[str, list[int]]:
+    """Plants an acknowledged write, then a stale read from the isolated n1. Returns the invocation times."""
     base = int(0.2 * story.length_ns)
     times = [base - int(0.9 * SECOND), base, base + int(0.3 * SECOND)]
     old = {"process": 900, "key": "r0", "node": "n3", "f": "write"}
@@ -160,13 +159,13 @@ def stale_read(story: Story) -> dict[str, list[int]]:
 
 
 def leader_at(time: int, length_ns: int) -> list[tuple[str, int]]:
-    """(node, term) of those that hold themselves to be leader: n1 is deposed at 0.17 and does not know until 0.25."""
+    """Returns (node, term) for each self-declared leader. n1 is deposed at 0.17 and learns it at 0.25."""
     share = time / length_ns
     held = [("n1", 3, -1.0, 0.25), ("n3", 4, 0.18, 0.35), ("n2", 6, 0.37, 0.55), ("n4", 7, 0.585, 2.0)]
     return [(node, term) for node, term, begin, end in held if begin <= share < end]
 
 
-def traces(story: Story) -> dict[str, list[dict[str, Any]]]:
+def traces(story: RunBuilder) -> dict[str, list[dict[str, Any]]]:
     result: dict[str, list[dict[str, Any]]] = {node: [] for node in NODES}
     heard = dict.fromkeys(NODES, 3)
     answers = sorted((time, fields["log_index"]) for time, _, fields in story.events if fields.get("log_index"))
@@ -191,7 +190,7 @@ def traces(story: Story) -> dict[str, list[dict[str, Any]]]:
     return result
 
 
-def statuses(story: Story) -> list[dict[str, Any]]:
+def statuses(story: RunBuilder) -> list[dict[str, Any]]:
     rows = []
     for time in range(0, story.length_ns, 500 * MILLISECOND):
         leaders = dict(leader_at(time, story.length_ns))
@@ -206,7 +205,7 @@ def statuses(story: Story) -> list[dict[str, Any]]:
 
 
 def graded() -> dict[str, Any]:
-    """A read mode as the read-consistency checker tells of it."""
+    """Returns a read mode's result in the format of the read-consistency checker."""
     why = "process 2 wrote 5 to r0 at 1.000 s, and then process 2 read 4 from r0 at 1.200 s, the initial value"
     levels = {"linearizable": "no", "sequential": "no", "monotonic reads": "yes", "eventual": "unknown"}
     worst = {"milliseconds": 310.5, "versions": 4, "operations": [3], "text": "process 7 read 41 from r0 on n3"}
@@ -274,7 +273,7 @@ def verdict(events: list[Event], seed: int, anomalies: list[dict[str, Any]]) -> 
     }
 
 
-def run_json(story: Story, name: str) -> dict[str, Any]:
+def run_json(story: RunBuilder, name: str) -> dict[str, Any]:
     length = story.length_ns
     edges = [
         ("quiet beginning", 0, 0.12),
@@ -325,8 +324,8 @@ def write_lines(path: Path, lines: list[dict[str, Any]]) -> None:
 def make(
     path: Path, *, seed: int = 7, operations: int = 2000, seconds: int = 60, concurrency: int = 10, stale: bool = False
 ) -> Path:
-    """A whole run folder at `path`; with `stale`, one whose verdict tells of a stale read."""
-    story = Story(seed, seconds * SECOND)
+    """Writes a complete run directory at `path`. With `stale`, its verdict reports a stale read."""
+    story = RunBuilder(seed, seconds * SECOND)
     clients(story, operations, concurrency, [f"r{number}" for number in range(5)])
     faults(story)
     times = stale_read(story)["times"] if stale else []
@@ -361,8 +360,8 @@ HOSTILE = "</script><script>alert(1)</script><!--<img src=x onerror=alert(2)>\u2
 
 
 def write_hostile(path: Path) -> Path:
-    """A run in which every text that came from outside tries to break the page."""
-    story = Story(3, 20 * SECOND)
+    """Writes a run in which every external string attempts markup injection."""
+    story = RunBuilder(3, 20 * SECOND)
     clients(story, 300, 6, [HOSTILE, "k", "日本"])
     faults(story)
     for number, (_, _, fields) in enumerate(story.events):

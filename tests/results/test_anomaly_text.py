@@ -1,4 +1,4 @@
-"""Contradictions on the terminal: what overlaps is drawn as overlapping, and nothing is too wide."""
+"""The terminal explanation of anomalies."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ def test_timeline(spans: list[Span], bars: list[str]) -> None:
     assert timeline(history(*spans).operations) == bars
 
 
-def told(*operations: int) -> dict[str, Any]:
+def verdict_with(*operations: int) -> dict[str, Any]:
     return {"anomalies": [{"kind": "lost-write", "text": "something went wrong", "operations": operations, "key": "k"}]}
 
 
 def test_lines_and_events() -> None:
-    text = explain(told(0, 2), history((0, 0, 1), (1, 2, 3), lines=(4, 5, 9, 10)), width=80)
+    text = explain(verdict_with(0, 2), history((0, 0, 1), (1, 2, 3), lines=(4, 5, 9, 10)), width=80)
     assert text.split("\n") == [
         "1. lost-write of k: something went wrong",
         "",
@@ -55,26 +55,26 @@ def test_lines_and_events() -> None:
     ]
 
 
-def test_times_that_nobody_recorded_are_not_shown() -> None:
-    assert "called" not in explain(told(0), history((0, 0, 1), timed=False))
+def test_missing_timestamps_are_not_shown() -> None:
+    assert "called" not in explain(verdict_with(0), history((0, 0, 1), timed=False))
 
 
-def test_what_is_left_out_is_counted() -> None:
+def test_omitted_items_are_counted() -> None:
     many = history(*((n, 2 * n, 2 * n + 1) for n in range(40)))
-    text = explain({"anomalies": told(*range(0, 80, 2))["anomalies"] * 5}, many)
+    text = explain({"anomalies": verdict_with(*range(0, 80, 2))["anomalies"] * 5}, many)
     assert "and 10 more operations" in text
     assert "and 2 more anomalies" in text
 
 
-def test_operations_that_the_history_does_not_hold() -> None:
-    assert explain(told(77), history((0, 0, 1))) == "1. lost-write of k: something went wrong"
+def test_operations_missing_from_the_history() -> None:
+    assert explain(verdict_with(77), history((0, 0, 1))) == "1. lost-write of k: something went wrong"
 
 
 @pytest.mark.parametrize(
     ("text", "shown"),
     [("no order explains these", "cas 3→4  "), ("read 4, at version 2, too late", "cas 3→4 (version 2)")],
 )
-def test_values_that_are_told_with_their_version(text: str, shown: str) -> None:
+def test_versioned_values(text: str, shown: str) -> None:
     answers = [("write", [None, 3], [1, 3]), ("cas", [None, [3, 4]], [2, [3, 4]])]
     steps = [
         (type_, f, value)

@@ -1,4 +1,4 @@
-"""Comments: kept with the run, and none is lost."""
+"""Storing and reading review comments."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstorm.results.index import Filters, Index
 from tests.results.test_index import write
 
 
-def test_comments_are_read_as_they_were_said(tmp_path: Path) -> None:
+def test_comments_round_trip(tmp_path: Path) -> None:
     add_comment(
         tmp_path, " n3 led <b>then</b>\r\nand so did n1 ", by="Ann\x1b  B.", from_s=61.7, to_s=61.82, operation=9947
     )
@@ -25,14 +25,14 @@ def test_comments_are_read_as_they_were_said(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", " \n", "x" * (MAX_TEXT + 1)])
-def test_what_is_no_comment(tmp_path: Path, text: str) -> None:
+def test_invalid_comments_are_rejected(tmp_path: Path, text: str) -> None:
     with pytest.raises(StoreError):
         add_comment(tmp_path, text)
     assert not (tmp_path / FILE).exists()
 
 
-def test_lines_that_are_no_comments_are_passed_over(tmp_path: Path) -> None:
-    """The last one was cut off, and costs no other."""
+def test_malformed_lines_are_skipped(tmp_path: Path) -> None:
+    """A truncated last line does not damage the next comment."""
     (tmp_path / FILE).write_bytes(
         b'\xff\n{"text": 5}\n{"at": "2026-12-24T18:00:00Z", "text": "a", "new": 1}\n{"at": "20'
     )
@@ -40,7 +40,7 @@ def test_lines_that_are_no_comments_are_passed_over(tmp_path: Path) -> None:
     assert [comment.text for comment in read_comments(tmp_path)] == ["a", "b"]
 
 
-def test_a_link_elsewhere_is_not_followed(tmp_path: Path) -> None:
+def test_symbolic_links_are_not_followed(tmp_path: Path) -> None:
     other = tmp_path / "other"
     other.write_text('{"at": "", "text": "secret"}\n')
     (tmp_path / "run").mkdir()
@@ -56,7 +56,7 @@ def say_many(run: Path, who: int) -> None:
         add_comment(run, f"{number} " + "long " * 1000, by=f"p{who}")
 
 
-def test_nothing_is_lost_when_several_write_at_once(tmp_path: Path) -> None:
+def test_concurrent_writers_lose_nothing(tmp_path: Path) -> None:
     with multiprocessing.get_context("fork").Pool(4) as pool:
         pool.starmap(say_many, [(tmp_path, who) for who in range(4)], chunksize=1)
     said = [(comment.by, int(comment.text.split()[0])) for comment in read_comments(tmp_path)]
@@ -64,7 +64,7 @@ def test_nothing_is_lost_when_several_write_at_once(tmp_path: Path) -> None:
     assert [number for by, number in said if by == "p0"] == [*range(50)]
 
 
-def test_runs_are_found_by_what_was_said(tmp_path: Path) -> None:
+def test_comments_are_searchable(tmp_path: Path) -> None:
     run = write(tmp_path, "a", 1, [])
     with Index(tmp_path) as index:
         index.update()

@@ -1,4 +1,4 @@
-"""Two runs beside each other: what differs is told, and how much."""
+"""Comparing two runs."""
 
 from __future__ import annotations
 
@@ -30,9 +30,18 @@ from tests.results.fake_runs import make, write_hostile
         ((0.0, 3.0), False, ("0 ms", "3 ms", "", Tone.SAME)),
     ],
 )
-def test_figures(values: tuple[float | None, float | None], more_is_better: bool, told: tuple[str, ...]) -> None:
+def test_metric_changes(
+    values: tuple[float | None, float | None], more_is_better: bool, expected: tuple[str, ...]
+) -> None:
     row = metric_row("p50", values, "ms", more_is_better=more_is_better)
-    assert (row.one, row.other, row.change, row.tone) == told
+    assert (row.one, row.other, row.change, row.tone) == expected
+
+
+@pytest.mark.parametrize(
+    ("values", "text"), [((100, 19), "81 % lower (better)"), ((100, 112), "12 % higher"), ((1, 3.4), "× 3.4 (worse)")]
+)
+def test_changes_are_spelled_out(values: tuple[float, float], text: str) -> None:
+    assert metric_row("p50", values, "ms").change_text == text
 
 
 def test_faults_are_aligned_by_kind_and_order() -> None:
@@ -51,7 +60,7 @@ def rows(parts: Sequence[Section], title: str) -> list[tuple[str, str, str]]:
     return [(row.what, row.one, row.other) for part in parts if part.title == title for row in part.rows]
 
 
-def test_only_what_differs_is_told() -> None:
+def test_identical_values_are_omitted() -> None:
     found = {"checker": "lock: exclusion", "kind": "held-twice", "text": "p3 and p7"}
     good = side({"verdict": "valid"}, seed=1, options={"nodes": 5, "bug": None}, tested={"commit": "a"}, python="3.11")
     bad = side(
@@ -72,8 +81,8 @@ def test_only_what_differs_is_told() -> None:
     assert rows(parts, "versions") == [("commit", "a", "b")]
 
 
-def test_runs_are_read_whatever_is_in_them(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Also one that is being written, of which there is nothing but the beginning."""
+def test_malformed_runs_can_be_compared(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Includes a run that has only just started."""
     make(tmp_path / "whole", operations=300, seconds=20, stale=True)
     write_hostile(tmp_path / "hostile")
     (tmp_path / "begun").mkdir()

@@ -23,7 +23,7 @@ CURVE = Curve(
 )
 
 
-def test_it_is_kept_in_the_run_folder(tmp_path: Path) -> None:
+def test_round_trip(tmp_path: Path) -> None:
     assert read_curve(tmp_path) is None
     save_curve(tmp_path, CURVE)
     assert read_curve(tmp_path) == CURVE
@@ -36,7 +36,7 @@ def test_it_is_kept_in_the_run_folder(tmp_path: Path) -> None:
         (b'{"format": 9, "version": "7.0"}', "written by raftstorm 7.0 in a format"),
     ],
 )
-def test_what_cannot_be_read_is_told(content: bytes, says: str, tmp_path: Path) -> None:
+def test_unreadable_files_are_reported(content: bytes, says: str, tmp_path: Path) -> None:
     (tmp_path / "pinpoint.json").write_bytes(content)
     with pytest.raises(StoreError, match=says):
         read_curve(tmp_path)

@@ -114,7 +114,7 @@ def test_the_newest_runs(root: Path) -> None:
         assert [run.name for run in index.runs(newest=2)] == ["d", "e"]
 
 
-def test_failures_say_when_how_often_and_where(root: Path) -> None:
+def test_failure_statistics(root: Path) -> None:
     with Index(root) as index:
         twice, stale, vote = index.failures()
         only = index.failures(Filters(verdict="invalid", place="sim", rule="stale-read"))
@@ -126,7 +126,7 @@ def test_failures_say_when_how_often_and_where(root: Path) -> None:
 
 
 @pytest.mark.usefixtures("tokenizer")
-def test_it_follows_the_folders(root: Path) -> None:
+def test_updates_follow_the_directories(root: Path) -> None:
     names(root)
     shutil.rmtree(root / "a")
     write(root, "b", 2, [])
@@ -152,7 +152,7 @@ def test_a_file_that_is_being_copied(root: Path) -> None:
         assert names(root, verdict="invalid") == "bcd"
 
 
-def test_causes_belong_to_what_they_explain(root: Path) -> None:
+def test_causes_are_attached_to_their_failures(root: Path) -> None:
     folder = write(root, "f", 6, [STALE, VOTE])
     verdict = json.loads((folder / "verdict.json").read_text())
     verdict["cause"] = {"rule": "reads-are-confirmed", "text": "n1 was too quick", "claims": [], "anomalies": [0, 7]}
@@ -211,7 +211,7 @@ def test_damage_while_it_is_rebuilt(root: Path, left: bytes) -> None:
         assert len(index.runs()) == 5
 
 
-def test_damage_that_keeps_coming_is_reported_in_a_sentence(root: Path) -> None:
+def test_persistent_corruption_is_reported(root: Path) -> None:
     def damage(done: int, of: int) -> None:
         (root / ".index" / "runs.sqlite").write_bytes(b"no database" * 1000)
 
@@ -239,9 +239,7 @@ def test_an_index_of_another_version_is_rebuilt(root: Path) -> None:
     assert content(root) == before
 
 
-def test_where_nothing_can_be_written_it_is_in_the_cache(
-    root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_read_only_results_use_the_user_cache(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.setattr(os, "access", lambda path, mode: False)  # tests may run as root, who can write everywhere
     assert names(root) == "abcde"
@@ -263,7 +261,7 @@ def use_it(root: Path, number: int) -> list[bool]:
     return seen
 
 
-def test_several_processes_use_it_at_once_even_while_it_breaks(root: Path) -> None:
+def test_concurrent_use_during_corruption(root: Path) -> None:
     with multiprocessing.get_context("fork").Pool(3) as pool:
         seen = pool.starmap(use_it, [(root, number) for number in range(3)], chunksize=1)
     assert seen == [[True] * 6] * 3

@@ -1,4 +1,4 @@
-"""Others' text stays text: no terminal obeys it, and every file and stream can hold it."""
+"""Untrusted text is escaped for terminals, files and streams."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from raftstorm.results.sanitize import for_terminal, to_json
         ("bad\udcff", "utf-8", "bad\\udcff"),
     ],
 )
-def test_what_a_terminal_is_shown(text: str, encoding: str | None, shown: str) -> None:
+def test_terminal_output_is_escaped(text: str, encoding: str | None, shown: str) -> None:
     assert for_terminal(text, encoding) == shown
 
 
-def test_json_of_a_file_name_that_is_no_text() -> None:
+def test_json_escapes_undecodable_file_names() -> None:
     assert json.loads(to_json({"run": ["bad\udcff", 1]})) == {"run": ["bad\\udcff", 1]}
     assert to_json({"run": "ü"}) == '{"run":"ü"}'.encode()

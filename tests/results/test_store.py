@@ -1,4 +1,4 @@
-"""The store: made, found, listed, and read in every state that a killed run can leave."""
+"""Creating, finding, listing and reading runs, including the incomplete directories of killed runs."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_a_run_is_found_by_name_by_folder_and_as_latest(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "..", "a/b", "latest", "-x", "x" * 81])
-def test_names_that_cannot_be(tmp_path: Path, name: str) -> None:
+def test_invalid_names(tmp_path: Path, name: str) -> None:
     with pytest.raises(StoreError, match="cannot be a run's name"):
         create(tmp_path, name)
 
@@ -35,7 +35,7 @@ def test_a_name_in_use(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["file", "folder", "link"])
-def test_what_others_named_latest_stays(tmp_path: Path, kind: str) -> None:
+def test_a_user_file_named_latest_is_kept(tmp_path: Path, kind: str) -> None:
     latest, elsewhere = tmp_path / "latest", tmp_path.parent / "notes"
     if kind == "file":
         latest.write_text("mine")
@@ -53,9 +53,7 @@ def test_what_others_named_latest_stays(tmp_path: Path, kind: str) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == ["latest", "one", "two"]
 
 
-def test_a_folder_that_could_not_be_made_whole_leaves_its_name_free(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failed_creation_frees_the_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     real = Path.mkdir
 
     def full(path: Path, *arguments: object, **options: object) -> None:
@@ -70,7 +68,7 @@ def test_a_folder_that_could_not_be_made_whole_leaves_its_name_free(
     create(tmp_path, "one")
 
 
-def test_a_place_that_cannot_be_written(tmp_path: Path) -> None:
+def test_an_unwritable_directory(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(StoreError, match="cannot be written"):
         create(tmp_path / "file" / "runs", "one")
@@ -82,12 +80,12 @@ def test_a_results_folder_that_is_a_file(tmp_path: Path) -> None:
         create(tmp_path / "file", "one")
 
 
-def test_what_cannot_be_written_is_told(tmp_path: Path) -> None:
+def test_write_errors_are_reported(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=r"run\.json cannot be written"):
         RunFolder(tmp_path / "gone").save_run({})
 
 
-def test_runs_whose_empty_folders_were_lost_on_the_way_are_listed(tmp_path: Path) -> None:
+def test_runs_without_their_empty_directories_are_listed(tmp_path: Path) -> None:
     folder = create(tmp_path, "one")
     folder.save_run({})
     (folder.path / "nodes").rmdir()
@@ -107,14 +105,14 @@ def test_a_killed_run_has_its_history_and_no_verdict(tmp_path: Path) -> None:
     assert (len(history.operations), history.cut, folder.verdict()) == (1, True, None)
 
 
-def test_cut_lines_of_traces_are_left_out(tmp_path: Path) -> None:
+def test_truncated_trace_lines_are_skipped(tmp_path: Path) -> None:
     folder = create(tmp_path, "killed")
     folder.node_folder("n1").mkdir()
     (folder.node_folder("n1") / "trace.jsonl").write_bytes(b'{"term":1}\n{"te')
     assert folder.traces() == {"n1": [{"term": 1}]}
 
 
-def test_run_json_of_something_else(tmp_path: Path) -> None:
+def test_a_malformed_run_json(tmp_path: Path) -> None:
     folder = create(tmp_path, "odd")
     (folder.path / "run.json").write_text("[]")
     with pytest.raises(StoreError, match="is malformed"):
@@ -129,7 +127,7 @@ def test_a_run_that_recorded_nothing_leaves_its_name_free(tmp_path: Path) -> Non
     assert [path.name for path in sorted(tmp_path.iterdir())] == ["latest", "one"]
 
 
-def test_a_link_stays_one_and_what_it_names_is_written(tmp_path: Path) -> None:
+def test_writing_follows_symbolic_links(tmp_path: Path) -> None:
     target, link = tmp_path / "target", tmp_path / "link"
     target.write_bytes(b"old")
     link.symlink_to(target)
@@ -138,7 +136,7 @@ def test_a_link_stays_one_and_what_it_names_is_written(tmp_path: Path) -> None:
     assert target.read_bytes() == b"new"
 
 
-def test_what_is_no_regular_file_is_written_to(tmp_path: Path) -> None:
+def test_special_files_are_written_in_place(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     reading = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)

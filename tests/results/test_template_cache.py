@@ -1,4 +1,4 @@
-"""Compiled templates: used again as long as they fit."""
+"""Compiled templates are reused until their source changes."""
 
 from __future__ import annotations
 

@@ -12,6 +12,7 @@ from rich.text import Text
 from textual.events import Resize
 from textual.widgets import RichLog
 
+from raftstorm.results.phases import phase_label
 from raftstorm.results.sanitize import for_terminal
 
 TIME_WIDTH: Final = 9
@@ -76,6 +77,8 @@ def _render(event: Mapping[str, Any]) -> Table:
     """Renders any event, including unknown kinds. Commands and responses get the full width."""
     kind, at_s = event["event"], event.get("at_s")
     text = str(event.get("text", kind))
+    if kind == "phase":
+        text = phase_label(text)
     if kind in FAILURE_LABELS:
         text = f"✗ {FAILURE_LABELS[kind]}: {event.get('kind', text)}"
     row = Table.grid(padding=(0, 2))

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from rich.text import Text
 
+from raftstorm.results.phases import phase_label
 from raftstorm.results.sanitize import printable
 
 Status = Mapping[str, Any]
@@ -148,8 +149,9 @@ def _milliseconds(latency_ms: float | None) -> str:
 
 def headline(phase: str, status: Status | None, seconds: float, exact: bool = False) -> Iterator[str]:
     """Yields the parts of the title bar. `seconds` is the phase's age, and `exact` adds milliseconds."""
+    phase = phase_label(phase)
     if status is None:
-        yield f"{'checking' if phase == 'judging' else phase}, {seconds:.0f} s"
+        yield f"{phase}, {seconds:.0f} s"
         return
     minutes, rest = divmod(int(status["at_s"]), 60)
     yield f"{phase} {status['at_s']:.3f} s" if exact else f"{phase} {minutes}:{rest:02}"

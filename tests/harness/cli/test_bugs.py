@@ -1,4 +1,4 @@
-"""`raftstorm bugs`: what is listed, and what is told of one."""
+"""Listing and describing deliberate bugs with `raftstorm bugs`."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_all_bugs_are_listed_by_group(capsys: pytest.CaptureFixture[str]) -> Non
     assert {bug["group"] for bug in told(capsys, "--group", "reads")} == {"reads"}
 
 
-def test_one_bug_is_told_with_the_run_that_ought_to_find_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_bug_is_shown_with_a_command_that_finds_it(capsys: pytest.CaptureFixture[str]) -> None:
     text = said(capsys, "wall-clock-lease")
     assert "raftstorm run --bug wall-clock-lease --nemesis clock,partition --read-mode lease" in text
     assert "dissertation, section 6.4.1" in text
@@ -76,7 +76,7 @@ def test_the_bugs_of_a_changed_node(tmp_path: Path, capsys: pytest.CaptureFixtur
     assert "raftstorm run --bug own" in said(capsys, "--node-source", str(tmp_path), "own")
 
 
-def test_where_a_bug_is_looked_for_is_a_run_that_can_be_made() -> None:
+def test_each_suggested_command_is_valid() -> None:
     for bug in SYSTEM.bugs({}).values():
         words = [word for name, value in bug.found_by.items() for word in (f"--{name}", value)]
         given = run.make_context("run", words).params

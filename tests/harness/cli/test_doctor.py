@@ -1,4 +1,4 @@
-"""What the doctor finds, with parts of the machine taken away."""
+"""`raftstorm doctor` with various prerequisites missing."""
 
 from __future__ import annotations
 
@@ -15,9 +15,7 @@ def found(results: Path) -> dict[str, doctor.Row]:
     return {row.item: row for row in examine(results=results)}
 
 
-def test_without_an_engine_it_is_said_and_the_rest_is_still_examined(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_a_missing_engine_does_not_stop_other_checks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
     rows = found(tmp_path / "not" / "yet")
     assert {name for name, row in rows.items() if not row.ok} == {"Docker engine"}

@@ -1,4 +1,4 @@
-"""A run's history, judged by a model wherever it went: nothing breaks on the way, and what is broken stays so."""
+"""A run's history keeps its verdict when it is exported and checked against a model."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CODES = {Verdict.VALID: 0, Verdict.INVALID: 1, Verdict.UNKNOWN: 2}
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A valid one, whose follower reads were stale at times."""
+    """A valid run with some stale follower reads."""
     results = tmp_path_factory.mktemp("results")
     arguments = ["--cluster", "sim", "--seed", "7", "--time-limit", "8", "--rate", "60", "--nemesis", "partition,clock"]
     assert command("run", *arguments, "--name", "base", "--results", str(results)) == 0
@@ -25,7 +25,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def with_stale_read(history: bytes, mode: str) -> bytes:
-    """Before the cluster is healed somebody reads the first value of a key that was written again and again."""
+    """Plants a read of a key's first value, long after it was overwritten."""
     events = [json.loads(line) for line in history.splitlines()]
     at = next(place for place, event in enumerate(events) if event["f"] == "heal")
     written = [event for event in events[:at] if (event["f"], event["type"], event.get("key")) == ("write", "ok", "r0")]
@@ -47,7 +47,7 @@ def checked(path: str, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
 
 @pytest.fixture(params=["history.jsonl", "exported.edn"])
 def path(request: pytest.FixtureRequest) -> str:
-    """Where the history goes: as it is, or as Jepsen writes histories."""
+    """The history in raftstorm's format or in Jepsen's."""
     return str(request.param)
 
 
@@ -66,7 +66,7 @@ def test_a_valid_run_is_valid_by_a_model_too(run: Path, path: str, capsys: pytes
 
 
 @pytest.mark.parametrize(("mode", "verdict"), [("linearizable", "invalid"), ("lease", "invalid"), ("stale", "valid")])
-def test_a_stale_read_is_broken_where_more_was_promised(
+def test_a_stale_read_violates_a_stronger_guarantee(
     run: Path, mode: str, verdict: str, path: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     put(with_stale_read((run / "history.jsonl").read_bytes(), mode), path)

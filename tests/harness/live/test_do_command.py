@@ -124,7 +124,7 @@ def wait_for_lines(folder: Path, name: str, enough: int, screen: Popen[str]) -> 
     wait(lambda: lines(folder / "results" / "runs" / name / "history.jsonl") > enough, "operations", screen)
 
 
-def test_a_session_outlives_its_screen_and_then_ends_in_order(tmp_path: Path, name: str, screen: Popen[str]) -> None:
+def test_a_run_outlives_its_screen_and_then_stops_gracefully(tmp_path: Path, name: str, screen: Popen[str]) -> None:
     wait_for_lines(tmp_path, name, 2 * ENOUGH, screen)
     screen.kill()
     screen.communicate()
@@ -133,7 +133,7 @@ def test_a_session_outlives_its_screen_and_then_ends_in_order(tmp_path: Path, na
     assert verdict["verdict"] == "valid", verdict
 
 
-def test_a_session_that_is_killed_with_its_screen_is_cleaned_away(
+def test_clean_removes_a_killed_live_run(
     tmp_path: Path, name: str, screen: Popen[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     [session] = [pid for pid, command in processes_of(name).items() if " run " in command]

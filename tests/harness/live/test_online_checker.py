@@ -56,7 +56,7 @@ def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, work
     assert found == []
 
 
-def test_keys_that_clients_have_left_are_forgotten(tmp_path, monkeypatch):
+def test_idle_registers_are_dropped(tmp_path, monkeypatch):
     monkeypatch.setattr(online_checker, "IDLE_EVENTS", 200)
     history = recorded(tmp_path, "register", seconds=8.0)
     found, tail = check_prefixes(history, "register", 20)
@@ -64,7 +64,7 @@ def test_keys_that_clients_have_left_are_forgotten(tmp_path, monkeypatch):
     assert 0 < len(tail.events) < history.count(b"\n") / 2
 
 
-def test_a_contradiction_is_found_before_the_end(tmp_path):
+def test_an_anomaly_is_found_before_the_end(tmp_path):
     history = recorded(tmp_path, "register", bug="stale-reads")
     found, _ = check_prefixes(history[: len(history) // 2], "register", 5)
     assert {"event": "contradiction", "kind": found[0]["kind"]}.items() <= found[0].items()

@@ -1,5 +1,4 @@
-"""A conversation between nodes, imagined well enough to look like Raft, from one seed: a leader's heartbeats and
-entries with their answers, some of them lost; now and then an election, a crash, a pause."""
+"""Generates Raft-like message traffic from a seed: heartbeats, entries, losses, elections, crashes and pauses."""
 
 from __future__ import annotations
 
@@ -33,7 +32,7 @@ class Conversation:
         self.lines.append((time, len(self.lines), {"time": time, "event": event, **fields}))
 
     def send(self, time: int, node: str, peer: str, text: str) -> int | None:
-        """When it arrives, or None if it does not."""
+        """Returns the arrival time, or None if the message is lost."""
         self.sent += 1
         number, takes = self.sent, int(self.rng.lognormvariate(0.7, 0.5) * MILLISECOND)
         self.add(time, "send", node=node, peer=peer, message=number, text=text, term=self.term)
@@ -65,7 +64,7 @@ class Conversation:
                     self.add(time + ROUND_NS + 3 * MILLISECOND, "commit", node=peer, commit=self.last, term=self.term)
 
     def elect(self, time: int) -> None:
-        """The next node asks for votes and gets them."""
+        """Elects the next node."""
         candidate = next(node for node in self.others(self.leader) if node not in self.down)
         self.term += 1
         self.add(time, "role", node=candidate, role="candidate", term=self.term)
@@ -84,7 +83,7 @@ class Conversation:
 
 
 def conversation(count: int, nodes: list[str], *, begins_ns: int = 0, seed: int = 1) -> list[dict[str, Any]]:
-    """About this many messages."""
+    """Generates approximately the given number of messages."""
     talk = Conversation(nodes, seed)
     for node in nodes:
         talk.add(begins_ns, "start", node=node)

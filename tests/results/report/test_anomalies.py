@@ -1,4 +1,4 @@
-"""Contradictions that have one cause, and the picture that stands beside its sentence."""
+"""Grouping anomalies by cause, and choosing the diagram for a cause."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from raftstorm.results.report.anomalies import AnomalyView, group_by_cause
 @pytest.mark.parametrize(
     ("sentence", "pictured"), [("n1 has forgotten its vote", 2), ("n2 did not know entry 5", 1)], ids=["own", "joined"]
 )
-def test_the_picture_is_of_what_the_sentence_tells(sentence: str, pictured: int) -> None:
-    """What the simulator saw is a sentence of its own. Others join what clients saw."""
+def test_the_diagram_illustrates_the_cause(sentence: str, pictured: int) -> None:
+    """A violation that the simulator detected is illustrated, rather than the clients' anomalies."""
     texts = ["process 4 read 1", "n1 has forgotten its vote"]
     found = [AnomalyView(place, "", text, None, "", {}, [], 0) for place, text in enumerate(texts, 1)]
     (group,) = group_by_cause(found, [Cause(rule="a rule", text=sentence, claims=(), anomalies=(0, 1))])

@@ -1,4 +1,4 @@
-"""Circles of transactions in the report: drawn where they can be, told where not, and never trusted."""
+"""Diagrams of dependency cycles between transactions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.results.fake_runs import HOSTILE, write_json
 
 
 def around(count: int) -> list[Txn]:
-    """A G1c circle of so many transactions: each read what the one before it had appended."""
+    """Builds a G1c cycle in which each transaction reads what the previous one appended."""
     keys = [f"k{number}" for number in range(count)]
     return [
         Txn(at, at, 100 + at, [["append", keys[at], at + 1], ["r", keys[at - 1], [(at - 1) % count + 1]]])
@@ -27,7 +27,7 @@ def around(count: int) -> list[Txn]:
 
 
 def folder(path: Path, txns: list[Txn]) -> Path:
-    """A run folder whose history and verdict are of these transactions."""
+    """Writes a run directory with the history and verdict of these transactions."""
     recorded = history(txns)
     result = ListAppend().check(Recording(recorded), Budget())
     path.mkdir()
@@ -61,7 +61,7 @@ def drawn(count: int) -> CycleDiagram:
 
 
 @pytest.mark.parametrize("count", range(2, MAX_BOXES + 1))
-def test_nothing_lies_on_anything_else(count: int) -> None:
+def test_boxes_and_labels_do_not_overlap(count: int) -> None:
     picture = drawn(count)
     boxes = picture.boxes
     assert not any(overlap(one, other) for at, one in enumerate(boxes) for other in boxes[:at])
@@ -89,11 +89,11 @@ def test_nothing_lies_on_anything_else(count: int) -> None:
         details(2, edges=[{"from": ["T1"], "to": "T2", "type": "ww"}, {"from": "T2", "to": "T1", "type": {}}]),
     ],
 )
-def test_what_cannot_be_drawn_is_left_to_words(odd: dict[str, Any]) -> None:
+def test_malformed_cycles_are_not_drawn(odd: dict[str, Any]) -> None:
     assert draw_cycle(odd) is None
 
 
-def test_the_report_draws_and_tells_the_circle(tmp_path: Path) -> None:
+def test_the_report_draws_and_explains_the_cycle(tmp_path: Path) -> None:
     html = render(folder(tmp_path / "run", around(3))).read_text("utf-8")
     assert html.count('<g class="box"') == 3
     assert '<svg class="drawing cycle"' in html
@@ -101,7 +101,7 @@ def test_the_report_draws_and_tells_the_circle(tmp_path: Path) -> None:
     assert "T1 appended 1 to k0, which T2 read as [1]" in html
 
 
-def test_values_cannot_break_out_of_the_picture(tmp_path: Path) -> None:
+def test_values_in_the_diagram_are_escaped(tmp_path: Path) -> None:
     txns = [
         Txn(0, 0, 9, [["append", HOSTILE, HOSTILE], ["r", "y", [1]]]),
         Txn(1, 1, 8, [["append", "y", 1], ["r", HOSTILE, [HOSTILE]]]),

@@ -1,5 +1,4 @@
-"""The report in a browser: what a reader does with it. Any script error, and any request to another host, fails a test
-(tests/browser.py)."""
+"""The report in a browser. Any script error or request to another host fails a test (see tests/browser.py)."""
 
 from __future__ import annotations
 
@@ -28,14 +27,14 @@ def nothing(path: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def report(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The address of a report on a stale read."""
+    """The URL of a report with a stale read."""
     folder = make(tmp_path_factory.mktemp("runs") / "stale", operations=2000, seconds=30, stale=True)
     write_messages(folder, 5000, NODES)
     return render(folder).as_uri()
 
 
 def chosen(page: Page) -> list[dict[str, str]]:
-    """The operations whose details are shown, each by field."""
+    """Returns the fields of each operation whose details are shown."""
     script = """all => all.map(one => Object.fromEntries(
         [...one.children].map(field => [...field.children].map(part => part.textContent))
     ))"""
@@ -44,13 +43,13 @@ def chosen(page: Page) -> list[dict[str, str]]:
 
 
 def shown_s(page: Page) -> list[float]:
-    """The stretch of time that the timeline shows."""
+    """Returns the time range that the timeline shows."""
     found: list[float] = page.evaluate("[Explorer.axis.from / 1e6, Explorer.axis.to / 1e6]")
     return found
 
 
 def drawn(page: Page) -> int:
-    """How many different colours the timeline has."""
+    """Counts the distinct colours on the timeline."""
     script = """() => {
         const canvas = document.querySelector("#timeline canvas");
         const {data} = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
@@ -62,9 +61,7 @@ def drawn(page: Page) -> int:
 
 @pytest.mark.parametrize("folder", [small, write_hostile, nothing])
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_it_opens_without_trouble(
-    tmp_path: Path, folder: Callable[[Path], Path], scheme: str, browser: Browser
-) -> None:
+def test_it_opens_without_errors(tmp_path: Path, folder: Callable[[Path], Path], scheme: str, browser: Browser) -> None:
     with opened(browser, color_scheme=scheme) as page:
         page.goto(render(folder(tmp_path / "run")).as_uri())
         assert drawn(page) > 3
@@ -83,7 +80,7 @@ def test_a_link_leads_to_a_moment_and_an_operation(report: str, page: Page) -> N
     assert 0 < details["y"] < details["y"] + details["height"] <= 720
 
 
-def test_the_address_follows_what_is_looked_at(report: str, browser: Browser) -> None:
+def test_the_url_follows_the_view(report: str, browser: Browser) -> None:
     with opened(browser, permissions=["clipboard-read", "clipboard-write"]) as page:
         page.goto(report)
         page.fill("#search", "key:r0 took:>2")
@@ -128,7 +125,7 @@ def test_a_hundred_thousand_operations(tmp_path: Path, page: Page) -> None:
     page.get_by_text("2 found").wait_for()
 
 
-def test_why_can_be_read_without_scrolling(report: str, browser: Browser) -> None:
+def test_the_cause_is_visible_without_scrolling(report: str, browser: Browser) -> None:
     with opened(browser, viewport={"width": 1280, "height": 800}) as page:
         page.goto(report)
         for part in (".cause", "#verdict .drawing", "#command"):

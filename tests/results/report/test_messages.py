@@ -1,4 +1,4 @@
-"""messages.jsonl in the report: what is embedded, and what is made of it."""
+"""Which part of messages.jsonl the report embeds, and how it is decoded."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def picture_of(
     return made
 
 
-def test_what_became_of_each_message(tmp_path: Path) -> None:
+def test_message_outcomes(tmp_path: Path) -> None:
     made = picture_of(
         tmp_path,
         [
@@ -89,14 +89,14 @@ def test_roles_last_until_the_next_and_are_broken_by_crashes_and_pauses(tmp_path
     assert made.commits == [(0, 10000, 7)]
 
 
-def test_a_role_that_is_said_again_is_one_and_may_say_how_far_is_committed(tmp_path: Path) -> None:
+def test_repeated_roles_merge_and_update_the_commit_index(tmp_path: Path) -> None:
     leads = {"event": "role", "node": "n1", "role": "leader", "term": 2}
     made = picture_of(tmp_path, [{"time": time, **leads, "commit": max(time - 3, 0) // 2} for time in range(1, 9)])
     assert made.roles == [(0, 1, 1001, "leader", 2)]
     assert made.commits == [(0, 5, 1), (0, 7, 2)]
 
 
-def test_little_is_embedded_whole_and_its_end_is_shown(tmp_path: Path) -> None:
+def test_a_small_file_is_embedded_completely(tmp_path: Path) -> None:
     lines = [{"time": number * SECOND, "message": number, **APPEND} for number in range(11)]
     made = picture_of(tmp_path, lines)
     assert (made.interval, made.first) == (Interval(0, 10 * SECOND), Interval(8 * SECOND, 10 * SECOND))
@@ -104,7 +104,7 @@ def test_little_is_embedded_whole_and_its_end_is_shown(tmp_path: Path) -> None:
 
 
 def many(count: int) -> list[dict[str, Any]]:
-    """A hundred a second; n1 is a leader from long before anything of the middle."""
+    """Generates 100 messages per second, with n1 as the leader from the start."""
     role = {"time": 0, "event": "role", "node": "n1", "role": "leader", "term": 5}
     return [role, *({"time": number * SECOND // 100, "message": number, **APPEND} for number in range(count))]
 
@@ -124,7 +124,7 @@ def many(count: int) -> list[dict[str, Any]]:
         ((200.0, 201.0), (97.99, 99.99), (60.0, 99.99)),
     ],
 )
-def test_of_many_those_around_the_contradiction_are_embedded(
+def test_a_large_file_is_embedded_around_the_anomaly(
     focus_s: tuple[float, float] | None, first: tuple[float, float], interval: tuple[float, float], tmp_path: Path
 ) -> None:
     focus = None if focus_s is None else (round(focus_s[0] * SECOND), round(focus_s[1] * SECOND))
@@ -143,14 +143,14 @@ def seconds(interval: Interval) -> tuple[float, float]:
     return interval.begin_ns / SECOND, interval.end_ns / SECOND
 
 
-def test_too_many_around_the_contradiction_leave_its_end(tmp_path: Path) -> None:
+def test_a_long_anomaly_keeps_its_last_messages(tmp_path: Path) -> None:
     lines = [{"time": 2 * SECOND + number * 100_000, "message": number, **APPEND} for number in range(10_000)]
     made = picture_of(tmp_path, lines, focus=(2 * SECOND, 2 * SECOND + 900_000_000))
     assert len(made.messages) == MAX_MESSAGES
     assert made.first.begin_ns < 2 * SECOND + 900_000_000 < made.first.end_ns <= made.interval.end_ns
 
 
-def test_nodes_stand_in_the_order_of_the_run(tmp_path: Path) -> None:
+def test_nodes_keep_the_order_of_the_run(tmp_path: Path) -> None:
     made = picture_of(tmp_path, [{"time": 1, "message": 1, **APPEND, "peer": "n0"}], nodes=["n2", "n1"])
     assert made.nodes == ["n2", "n1", "n0"]
 
@@ -172,7 +172,7 @@ def test_a_file_without_records_draws_nothing(content: bytes, tmp_path: Path) ->
     assert "messages" not in Page(render(tmp_path)).ids
 
 
-def test_odd_records_are_passed_over(tmp_path: Path) -> None:
+def test_malformed_records_are_skipped(tmp_path: Path) -> None:
     odd: list[Any] = [None, 7, [], {}, "x", 2**70, -1, 1.5, True]
     fields = ("time", "node", "peer", "message", "text", "term", "role", "commit", "fault")
     events = ("send", "deliver", "drop", "start", "crash", "pause", "role", "commit", "fault-begin", "fault-end", "?")
@@ -182,7 +182,7 @@ def test_odd_records_are_passed_over(tmp_path: Path) -> None:
     assert "messages" in Page(render(tmp_path)).ids
 
 
-def test_the_page_says_what_it_holds(tmp_path: Path) -> None:
+def test_the_page_counts_the_embedded_messages(tmp_path: Path) -> None:
     folder = make(tmp_path / "run", operations=100, seconds=10, stale=True)
     lines = write_messages(folder, 5000, THREE)
     page = Page(render(folder))

@@ -1,4 +1,4 @@
-"""The report: whatever the run folder holds or lacks, it is written, says what is true, and runs nothing foreign."""
+"""The report is accurate and runs no untrusted code, even for incomplete or malformed run directories."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ OTHER_LISTS = ("faults", "anomalies", "kinds", "outcomes", "nodes", "roles", "ph
 
 
 class Page(HTMLParser):
-    """What a browser makes of the page: ids, tags, attributes, scripts, visible text."""
+    """The parsed page: ids, tags, attributes, scripts and visible text."""
 
     def __init__(self, path: Path) -> None:
         super().__init__()
@@ -115,11 +115,11 @@ def test_every_section_is_there(page: Page, section: str) -> None:
         "Docker 20.10.24",
     ],
 )
-def test_it_says(page: Page, words: str) -> None:
+def test_page_contains(page: Page, words: str) -> None:
     assert words in page.text
 
 
-def test_the_contradiction_is_drawn_in_order(stale: Path) -> None:
+def test_the_anomaly_is_drawn_in_order(stale: Path) -> None:
     html = render(stale).read_text("utf-8")
     labels = re.findall(r'<text class="label" x="([\d.]+)"[^>]*>((?:write|read →) 1000\d\d)</text>', html)
     assert [label for _, label in labels] == ["write 100041", "write 100052", "read → 100041"]
@@ -141,7 +141,7 @@ def test_the_columns_are_the_history(stale: Path, page: Page) -> None:
             assert call + data["took"][place] == operation.completion.time // 1000
 
 
-def test_what_shows_why_a_level_was_not_reached_can_be_looked_up(page: Page) -> None:
+def test_level_counterexamples_link_to_the_timeline(page: Page) -> None:
     assert ("data-jump", "3,9") in page.attributes
 
 
@@ -159,14 +159,14 @@ def test_leaders_and_clocks_come_from_the_traces(page: Page) -> None:
     assert max(data["offsets"]["n2"]["values"]) == 200.0
 
 
-def test_clocks_that_agree_are_no_curve(tmp_path: Path) -> None:
+def test_synchronized_clocks_have_no_track(tmp_path: Path) -> None:
     folder = make(tmp_path / "run", operations=20, seconds=5)
     for trace in folder.glob("nodes/*/trace.jsonl"):
         trace.unlink()
     assert Page(render(folder)).json("history-data")["offsets"] == {}  # the monitor saw 0.12 ms
 
 
-def test_a_fault_is_in_force_for_certain_from_its_proof_until_it_is_being_lifted(page: Page) -> None:
+def test_a_fault_is_certain_between_confirmation_and_healing(page: Page) -> None:
     fault = page.json("history-data")["faults"][0]
     asked, begun, ending, ended = (30_000_000 * share // 100 for share in (16, 16, 27, 27))
     assert (fault["from"], fault["sure"], fault["to"]) == (asked, [begun + 60_000, ending], ended + 60_000)
@@ -196,7 +196,7 @@ def test_a_missing_file_is_named_and_the_rest_is_shown(tmp_path: Path, name: str
 
 
 @pytest.mark.parametrize("odd", [None, 5, [1], {"drawn": 7}, {"drawn": {"<b>": ["<i>"]}, "digest": "<u>"}])
-def test_a_simulated_run_says_so_and_what_it_drew(tmp_path: Path, odd: Any) -> None:
+def test_a_simulated_run_lists_its_random_parameters(tmp_path: Path, odd: Any) -> None:
     folder = make(tmp_path / "run", operations=50, seconds=10)
     run = json.loads((folder / "run.json").read_text())
     assert "· simulated" not in Page(render(folder)).text
@@ -238,7 +238,7 @@ def test_a_damaged_history_is_shown_up_to_the_damage(tmp_path: Path, damage: Any
     assert note in Page(render(folder)).text
 
 
-def test_an_unpaired_event_ends_what_is_shown(tmp_path: Path) -> None:
+def test_the_history_is_shown_up_to_an_unpaired_event(tmp_path: Path) -> None:
     event = {"time": 0, "process": 1, "f": "read", "value": None}
     write_lines(
         tmp_path / "history.jsonl", [{"index": 0, "type": "invoke", **event}, {"index": 1, "type": "invoke", **event}]
@@ -254,7 +254,7 @@ def test_an_unpaired_event_ends_what_is_shown(tmp_path: Path) -> None:
     "content", [b"{", b"[]", b"null", b'{"verdict": 7, "checkers": {"a": 1}, "anomalies": [3, {}]}']
 )
 @pytest.mark.parametrize("name", ["verdict.json", "run.json"])
-def test_nonsense_does_not_stop_it(tmp_path: Path, name: str, content: bytes) -> None:
+def test_malformed_input_is_tolerated(tmp_path: Path, name: str, content: bytes) -> None:
     folder = make(tmp_path / "run", operations=50, seconds=10)
     (folder / name).write_bytes(content)
     assert Page(render(folder)).ids.issuperset(SECTIONS)
@@ -278,7 +278,7 @@ def test_only_the_page_s_own_scripts_may_run(page: Page) -> None:
     assert "unsafe-inline" not in policy.split("style-src")[0]
 
 
-def test_availability_is_told_by_workload_node_and_fault(page: Page) -> None:
+def test_availability_by_workload_node_and_fault(page: Page) -> None:
     assert "all operations" in page.text
     assert "Recovery time: median" in page.text
     assert "Recovery time: first response" in page.text
@@ -286,7 +286,7 @@ def test_availability_is_told_by_workload_node_and_fault(page: Page) -> None:
 
 @pytest.mark.parametrize("odd", [7, "x", [], {"a": "b"}, [3, {"fault": "f1", "lifted_s": 1, "meanwhile": 3}], None])
 @pytest.mark.parametrize("name", ["workloads", "nodes", "width_s", "normal_per_s", "recovery", "recovery_by_kind"])
-def test_odd_details_of_availability_do_not_stop_it(tmp_path: Path, name: str, odd: Any) -> None:
+def test_malformed_availability_is_tolerated(tmp_path: Path, name: str, odd: Any) -> None:
     folder = make(tmp_path / "run", operations=20, seconds=5)
     verdict = json.loads((folder / "verdict.json").read_bytes())
     verdict["checkers"][-1]["details"][name] = odd

@@ -1,4 +1,4 @@
-"""The picture of what the simulator found: the messages that the broken rule is about, in order, and nothing else."""
+"""The message diagram of an invariant violation shows only the relevant messages, in order."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ SECOND = 1_000_000_000
 SCENE = Scene((), (), (), 5 * SECOND)
 
 
-def said(
+def delivered(
     at: float, sender: str, receiver: str, text: str, term: int = 1, *, lost: bool = False
 ) -> list[dict[str, Any]]:
-    """A message that takes a millisecond."""
+    """Returns the records of a message that is delivered after one millisecond."""
     time, number = int(at * SECOND), f"{at}{sender}{receiver}"
     ended = {"time": time + 1_000_000, "event": "drop" if lost else "deliver", "message": number}
     return [
@@ -39,16 +39,16 @@ def said(
 
 STORY = [
     {"time": 0, "event": "start", "node": "n1"},
-    *said(0.1, "n1", "n2", "RequestVote: last_index 0, last_term 0"),
-    *said(0.2, "n2", "n1", "VoteResponse: granted True"),
+    *delivered(0.1, "n1", "n2", "RequestVote: last_index 0, last_term 0"),
+    *delivered(0.2, "n2", "n1", "VoteResponse: granted True"),
     {"time": SECOND // 4, "event": "role", "node": "n1", "role": "leader", "term": 1},
-    *said(0.3, "n1", "n2", "Heartbeat: commit 0, round 1"),
-    *said(0.4, "n1", "n2", "AppendEntries: 1 from 1, commit 0"),
-    *said(0.5, "n2", "n1", "AppendAccepted: match 1", lost=True),
-    *said(0.6, "n2", "n3", "AppendEntries: between others"),
-    *said(0.7, "n1", "n2", "RequestVote: of another term", term=2),
+    *delivered(0.3, "n1", "n2", "Heartbeat: commit 0, round 1"),
+    *delivered(0.4, "n1", "n2", "AppendEntries: 1 from 1, commit 0"),
+    *delivered(0.5, "n2", "n1", "AppendAccepted: match 1", lost=True),
+    *delivered(0.6, "n2", "n3", "AppendEntries: between others"),
+    *delivered(0.7, "n1", "n2", "RequestVote: of another term", term=2),
     {"time": SECOND, "event": "crash", "node": "n1"},
-    *said(4.5, "n1", "n2", "AppendEntries: after it was found"),
+    *delivered(4.5, "n1", "n2", "AppendEntries: after it was found"),
 ]
 
 
@@ -74,7 +74,7 @@ def drawn(path: Path, rule: str, lines: list[dict[str, Any]], **details: Any) ->
         ),
     ],
 )
-def test_messages_that_the_rule_is_about(rule: str, texts: list[str], tmp_path: Path) -> None:
+def test_messages_are_selected_by_invariant(rule: str, texts: list[str], tmp_path: Path) -> None:
     picture = drawn(tmp_path, rule, STORY, term=1)
     assert picture is not None
     assert [arrow.text for arrow in picture.arrows if arrow.text] == texts
@@ -84,8 +84,8 @@ def test_messages_that_the_rule_is_about(rule: str, texts: list[str], tmp_path: 
     assert len(picture.found) == 1
 
 
-def test_the_last_ones_are_drawn_as_far_as_there_is_room(tmp_path: Path) -> None:
-    many = [line for at in range(300) for line in said(1 + at / 100, "n1", "n2", f"AppendEntries: {at}")]
+def test_the_latest_messages_that_fit_are_drawn(tmp_path: Path) -> None:
+    many = [line for at in range(300) for line in delivered(1 + at / 100, "n1", "n2", f"AppendEntries: {at}")]
     picture = drawn(tmp_path, "logs-match", many)
     assert picture is not None
     assert picture.right <= MAX_WIDTH
@@ -93,7 +93,7 @@ def test_the_last_ones_are_drawn_as_far_as_there_is_room(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("odd", [None, 7, [], {}, "x", 2**70, -1, True])
-def test_odd_records_and_details_are_passed_over(odd: Any, tmp_path: Path) -> None:
+def test_malformed_records_and_details_are_skipped(odd: Any, tmp_path: Path) -> None:
     events = ("send", "deliver", "drop", "start", "crash", "role")
     fields = ("node", "peer", "message", "text", "term", "role")
     common = {"time": 5, "node": "n1", "peer": "n2", "message": 1, "role": "leader", "text": "A"}

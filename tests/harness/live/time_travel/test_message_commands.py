@@ -12,7 +12,7 @@ def in_flight(simulation: Player, words: str) -> list[str]:
     return [str(each["id"]) for each in simulation.send(["messages"])["messages"] if words in each["text"]]
 
 
-def test_an_entry_that_one_follower_is_not_sent_is_committed_by_the_others(tmp_path: Path) -> None:
+def test_an_entry_commits_despite_one_dropped_message(tmp_path: Path) -> None:
     with player(tmp_path, nodes=3) as simulation:
         simulation.execute("load 0")
         simulation.execute("run 1s")
@@ -44,7 +44,7 @@ def test_a_held_message_arrives_when_it_is_delivered(tmp_path: Path) -> None:
         assert sent[1] not in in_flight(simulation, "")
 
 
-def test_requests_that_make_no_sense_are_refused(tmp_path: Path) -> None:
+def test_invalid_requests_are_refused(tmp_path: Path) -> None:
     with player(tmp_path, nodes=3) as simulation:
         wrong = {
             "ask": "ask takes a node and a request: ask n2 write x 5; ask leader read x.",

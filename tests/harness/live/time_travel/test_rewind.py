@@ -126,7 +126,7 @@ def wait_gone(pids: list[int]) -> None:
         time.sleep(0.01)
 
 
-def test_there_are_never_more_copies_than_stated(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_checkpoints_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpoints, "fork", lambda: 0)  # so that each is the child, which goes on
     monkeypatch.setattr(checkpoints.gc, "collect", lambda: None)
     monkeypatch.setattr(checkpoints.gc, "freeze", lambda: None)
@@ -140,7 +140,7 @@ def test_there_are_never_more_copies_than_stated(monkeypatch: pytest.MonkeyPatch
     assert made[-1] > 500_000  # ten minutes and more
 
 
-def test_a_copy_that_is_killed_takes_the_later_ones_with_it(tmp_path: Path) -> None:
+def test_killing_a_checkpoint_ends_the_later_ones(tmp_path: Path) -> None:
     """An earlier checkpoint takes over. Killing the first process leaves nothing behind."""
     with player(tmp_path, rate=60) as simulation:
         for which in (1, 0):

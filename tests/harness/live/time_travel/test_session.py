@@ -71,7 +71,7 @@ def faults(folder: Path) -> list[tuple[int, str, object]]:
     )
 
 
-def test_its_schedule_plays_it_again(stored: tuple[Path, str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_exported_schedule_repeats_the_faults(stored: tuple[Path, str], monkeypatch: pytest.MonkeyPatch) -> None:
     results, _ = stored
     schedule = results / "story.toml"
     assert command("schedule", "first", "--out", str(schedule), "--results", str(results)) == 0
@@ -82,7 +82,7 @@ def test_its_schedule_plays_it_again(stored: tuple[Path, str], monkeypatch: pyte
     assert faults(results / "again") == faults(results / "first")
 
 
-def test_it_opens_again_where_it_was_stopped_and_is_the_same_run(stored: tuple[Path, str]) -> None:
+def test_a_stopped_run_reopens_identically(stored: tuple[Path, str]) -> None:
     results, _ = stored
     opened = live(results, "stop", "first", "--name", "opened")
     assert "paused; this run has no anomalies" in opened.stdout, opened.stderr
@@ -91,7 +91,7 @@ def test_it_opens_again_where_it_was_stopped_and_is_the_same_run(stored: tuple[P
     assert again["by_hand"] == first["by_hand"]
 
 
-def test_a_run_that_failed_opens_just_before_its_contradiction(tmp_path: Path) -> None:
+def test_a_failed_run_reopens_just_before_its_anomaly(tmp_path: Path) -> None:
     simulated = ["--cluster", "sim", "--seed", "2", "--rate", "30", "--name", "failed"]
     assert command("run", *simulated, "--bug", "forget-vote", "--results", str(tmp_path)) == 1
     script = "look\nrun until finding\nback 200ms\nrun 1s\n"
@@ -128,7 +128,7 @@ def test_an_election_is_reported_once(tmp_path: Path) -> None:
     assert re.fullmatch(r", \d{3} ms after the kill", report)
 
 
-def test_ctrl_c_ends_it_in_order(tmp_path: Path) -> None:
+def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -139,7 +139,7 @@ def test_ctrl_c_ends_it_in_order(tmp_path: Path) -> None:
     assert process.returncode == 2  # too little was done to judge
 
 
-def test_ctrl_c_ends_it_in_order_and_at_once_while_time_goes_on(tmp_path: Path) -> None:
+def test_ctrl_c_interrupts_a_long_advance(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--name", "it", "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin is not None
@@ -159,7 +159,7 @@ def test_disabled_random_faults_are_not_recorded(tmp_path: Path) -> None:
     assert '"command"' not in (tmp_path / "calm" / "history.jsonl").read_text()
 
 
-def test_somebody_may_end_it_from_another_terminal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_another_client_can_stop_the_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -170,7 +170,7 @@ def test_somebody_may_end_it_from_another_terminal(tmp_path: Path, capsys: pytes
         assert "Report: " in process.stdout.read()
 
 
-def test_nothing_is_left_of_a_session_that_is_killed_and_it_opens_again(tmp_path: Path) -> None:
+def test_a_killed_run_leaves_no_process_and_reopens(tmp_path: Path) -> None:
     options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}
     session = BackgroundRun(dispatch.with_seed_and_name(build_experiment(options)))
     with session.connect() as connect:

@@ -79,7 +79,7 @@ def run_controller(
     return recorder
 
 
-def test_a_fault_is_answered_with_its_evidence_and_ends_by_itself() -> None:
+def test_a_fault_returns_its_evidence_and_expires() -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
         response = await steering.execute(["kill", "leader", "--for", "5s"])
         assert (response["fault"], response["targets"], response["evidence"]) == ("h1", ["n1"], {"did": "kill"})
@@ -172,7 +172,7 @@ def test_healing_keeps_no_command_waiting() -> None:
     run_controller(body, restart=["weak", "weak", "fine"])
 
 
-def test_a_fault_whose_node_is_lost_counts_as_in_force() -> None:
+def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match=r"could not be verified: .* \(h1, for 30 s\)"):
             await steering.execute(["kill", "n1"])
