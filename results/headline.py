@@ -4,13 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from raftstorm.results.cause.claims import Cause, Claim
 from raftstorm.results.cause.direct_violations import SIMULATION
 from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.failure import failure_groups
 from raftstorm.results.report.untrusted_values import mappings, plain
+
+_VIOLATION_TITLES: Final = {
+    "safety": "Safety violation",
+    "liveness": "Liveness violation",
+    "promise": "Invariant violation",
+}
 
 
 @dataclass(frozen=True)
@@ -56,8 +62,8 @@ def headline(anomalies: Sequence[Mapping[str, Any]], position: int, causes: Sequ
 def anomaly_title(anomaly: Mapping[str, Any]) -> str:
     """Returns a name such as "Stale read". Established names such as "G-single" keep their spelling."""
     kind = plain(anomaly.get("kind") or "anomaly", 60)
-    if anomaly.get("checker") == SIMULATION and kind in ("safety", "liveness"):
-        return f"{kind.capitalize()} violation"
+    if anomaly.get("checker") == SIMULATION and kind in _VIOLATION_TITLES:
+        return _VIOLATION_TITLES[kind]
     return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()
 
 

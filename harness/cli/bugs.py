@@ -15,10 +15,11 @@ from raftstorm.harness import plugins
 from raftstorm.harness.cli.hunt import hunt
 from raftstorm.harness.cli.options import debug_option, json_option
 from raftstorm.harness.system import Bug, System
+from raftstorm.results.plural import plural
 
 WIDTHS: Final = [None, 50, 56]
 SHOW: Final = "show"
-FIRST: Final = 14
+LABEL_WIDTH: Final = 14
 """The width of the first column when one bug is shown."""
 
 
@@ -42,7 +43,7 @@ class _Bugs(click.Group):
 def bugs(
     context: click.Context, group: str | None, system: str, node_source: str | None, as_json: bool, debug: bool
 ) -> None:
-    """List the deliberate bugs that nodes can be started with (`raftstorm run --bug NAME`), and the rules they break.
+    """List the deliberate bugs that nodes can be started with (`raftstorm run --bug NAME`), and what they violate.
 
     \b
     raftstorm bugs                      all bugs
@@ -62,7 +63,7 @@ def bugs(
 @debug_option
 @click.pass_obj
 def show(catalogue: Mapping[str, Bug], name: str, as_json: bool, debug: bool) -> None:
-    """Show one bug: what it does, which rule it breaks, and how to find it."""
+    """Show one bug: what it does, which invariant it violates, and how to find it."""
     if name not in catalogue:
         raise plugins.unknown("bug", name, sorted(catalogue))
     bug = catalogue[name]
@@ -70,7 +71,9 @@ def show(catalogue: Mapping[str, Bug], name: str, as_json: bool, debug: bool) ->
         click.echo(msgspec.json.encode(bug))
         return
     for title, text in _describe(bug):
-        click.echo(textwrap.fill(text, 110, initial_indent=title.ljust(FIRST), subsequent_indent=" " * FIRST))
+        click.echo(
+            textwrap.fill(text, 110, initial_indent=title.ljust(LABEL_WIDTH), subsequent_indent=" " * LABEL_WIDTH)
+        )
 
 
 bugs.add_command(hunt)
@@ -97,9 +100,9 @@ def _list(listed: Sequence[Bug], as_json: bool) -> None:
     groups = dict.fromkeys(bug.group for bug in listed)
     for group in groups:
         rows = [[bug.name, bug.description, bug.breaks] for bug in listed if bug.group == group]
-        headers = [group.upper() or "BUGS", "what the node does", "which rule it breaks"]
+        headers = [group.upper() or "BUGS", "what the node does", "what it violates"]
         click.echo(tabulate(rows, headers=headers, maxcolwidths=WIDTHS) + "\n")
-    click.echo(f"{len(listed)} bugs. `raftstorm bugs NAME` shows how to find one.")
+    click.echo(f"{plural(len(listed), 'bug')}. `raftstorm bugs NAME` shows how to find one.")
 
 
 def _describe(bug: Bug) -> list[tuple[str, str]]:

@@ -26,6 +26,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import write_script
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.replay_command import replay_command
+from raftstorm.results.plural import plural
 from raftstorm.results.store import RunFolder, create, find
 
 
@@ -78,7 +79,7 @@ def shrink(
 def _exit_not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -> NoReturn:
     reason = (
         f"{source.name} cannot be shrunk: replaying it from a schedule did not reproduce the failure in "
-        f"{shrinker.totals.runs} attempts" + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
+        plural(shrinker.totals.runs, "attempt") + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
     )
     echo(reason, err=True)
     if as_json:
@@ -122,7 +123,7 @@ def _report(
         raise CannotRun(f"The shrunk run in {folder.path} no longer shows the failure, although it did in memory.")
     lines = [
         f"{original.scenario.size}",
-        f"  -> {scenario.size}, in {shrinker.totals.runs} runs",
+        f"  -> {scenario.size}, in {plural(shrinker.totals.runs, 'run')}",
         *([f"  may not be minimal: {shrinker.caveat}"] if shrinker.caveat else []),
         f"{finding.checker}: {finding.kind}: {finding.text}",
         f"  {replay_command(folder.path)}",

@@ -34,7 +34,7 @@ def _fault_claims(last: Operation, evidence: Evidence) -> Iterator[Claim]:
     node = node_of(last)
     cut = None if node is None else find_isolation(node, end, evidence.faults, evidence.nodes)
     if cut is not None:
-        text = f". {node} served the last operation while partitioned from the majority, since {format_time(cut.since)}"
+        text = f". {node} served the {last.f} while partitioned from the majority, since {format_time(cut.since)}"
         yield Claim(text=text, time=cut.since, until=end, fault=cut.fault or None, operation=last.invoked)
         return
     begun = [fault for fault in evidence.faults if fault.effective and fault.from_ns <= end]

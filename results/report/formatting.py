@@ -102,10 +102,10 @@ def describe_verdict(verdict: Mapping[str, Any] | None) -> tuple[str, str]:
 
 
 def _describe_failed(results: Sequence[Mapping[str, Any]]) -> str:
-    failed = [plain(result.get("checker")) for result in results if result.get("verdict") == Verdict.INVALID]
+    failed = sum(result.get("verdict") == Verdict.INVALID for result in results)
     if not failed:
         return "A guarantee was violated."
-    return f"{len(failed)} of {plural(len(results), 'checker')} failed: {', '.join(failed)}."
+    return f"{failed} of {plural(len(results), 'checker')} failed."
 
 
 def _describe_passed(verdict: Mapping[str, Any], results: Sequence[Mapping[str, Any]]) -> str:

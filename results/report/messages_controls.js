@@ -118,7 +118,7 @@
       const fields = Object.fromEntries(D.describe(i)), button = element("button", { type: "button", textContent: "show", ariaLabel: `Show message ${data.number[i]}`, onclick: () => goTo(i) });
       return element("tr", {}, element("td", {}, button), ...["sent", "from", "to", "contents", "term", "outcome"].map((name) => element("td", { textContent: `${fields[name]}` })));
     });
-    const left = inView.length - shown.length, note = inView.length ? `${shown.length.toLocaleString("en")} messages${left ? `; ${left.toLocaleString("en")} more in view are not listed` : ""}` : wanted ? "No matching message is in view." : "No message is in view.";
+    const left = inView.length - shown.length, note = inView.length ? `Messages in view: ${inView.length.toLocaleString("en")}${left ? ` (the first ${shown.length} are listed)` : ""}` : wanted ? "No matching message is in view." : "No message is in view.";
     $("table").replaceChildren(element("p", { className: "soft", textContent: note }), element("table", {}, element("thead", {}, element("tr", {}, ...head)), element("tbody", {}, ...body)));
   }
 

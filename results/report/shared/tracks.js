@@ -125,7 +125,7 @@ const Tracks = (() => {
         }
         if (best >= 0) return { lines: history.tooltip(best), operation: best };
         const k = shown.place(time), [p50, p95, p99] = [0.5, 0.95, 0.99].map((share) => shown.quantile(k, share));
-        return p50 === null ? null : { lines: [`${times(...shown.span(k))}`, `p50 ${Raftstorm.duration(p50)}, p95 ${Raftstorm.duration(p95)}, p99 ${Raftstorm.duration(p99)}`, `of ${shown.ok(k)} operations that were ok`] };
+        return p50 === null ? null : { lines: [`${times(...shown.span(k))}`, `p50 ${Raftstorm.duration(p50)}, p95 ${Raftstorm.duration(p95)}, p99 ${Raftstorm.duration(p99)}`, `successful operations: ${shown.ok(k)}`] };
       },
     };
 

@@ -97,7 +97,7 @@ def test_every_section_is_there(page: Page, section: str) -> None:
     "words",
     [
         "Invalid",
-        "1 of 8 checkers failed: linearizability.",
+        "1 of 8 checkers failed.",
         "process 902 read 100041 from r0",
         "raftstorm replay ",
         "f1 partition isolate-leader",
