@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from statistics import median_high
 from typing import Any, Final
 
-from raftstorm.results.plural import plural
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.report.untrusted_values import listing, mapping, mappings, number, plain
 
@@ -61,24 +60,25 @@ def failover_text(details: Mapping[str, Any]) -> str:
     """
     rows = mappings(details.get("failovers"))
     undisturbed = [row for row in rows if not row.get("meanwhile")]
-    text = _distribution([number(row.get("failover_ms")) for row in undisturbed or rows])
+    text = _distribution([number(row.get("failover_ms")) for row in undisturbed or rows], "did not complete")
     return f"{text}, with overlapping faults" if text and not undisturbed else text
 
 
 def recovery_text(details: Mapping[str, Any]) -> str:
     """Summarizes the times from the end of each fault to the first successful write."""
     rows = [row for row in mappings(details.get("recovery")) if row.get("lifted_s") is not None]
-    return _distribution([number(row.get("first_write_ms")) for row in rows])
+    # No write follows a fault that is healed at the end of the run, so a missing time is not an outage.
+    return _distribution([number(row.get("first_write_ms")) for row in rows], "not measured")
 
 
-def _distribution(times_ms: Sequence[float | None]) -> str:
+def _distribution(times_ms: Sequence[float | None], missing_label: str) -> str:
     """None stands for a fault after which no write succeeded."""
     measured = [time for time in times_ms if time is not None]
     parts = [time_text(time) for time in measured]
     if len(measured) > 1:
         parts = [f"median {time_text(median_high(measured))}, max {time_text(max(measured))} (n={len(measured)})"]
     if unmeasured := len(times_ms) - len(measured):
-        parts.append(f"no successful write after {plural(unmeasured, 'fault')}")
+        parts.append(f"{unmeasured} {missing_label}")
     return "; ".join(parts)
 
 

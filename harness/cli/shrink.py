@@ -25,8 +25,8 @@ from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.script import write_script
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.replay_command import replay_command
 from raftstorm.results.plural import plural
+from raftstorm.results.replay_command import replay_command
 from raftstorm.results.store import RunFolder, create, find
 
 
@@ -79,7 +79,7 @@ def shrink(
 def _exit_not_reproduced(source: RunFolder, shrinker: Shrinker, as_json: bool) -> NoReturn:
     reason = (
         f"{source.name} cannot be shrunk: replaying it from a schedule did not reproduce the failure in "
-        plural(shrinker.totals.runs, "attempt") + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
+        f"{plural(shrinker.totals.runs, 'attempt')}" + (f"; {shrinker.caveat}." if shrinker.caveat else ".")
     )
     echo(reason, err=True)
     if as_json:
