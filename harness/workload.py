@@ -40,6 +40,7 @@ class WorkloadOptions:
     """
     omitted_operations: Sequence[str] = ()
     """Session methods that the system does not have, such as "cas"."""
+    lease_ttl_s: float = 1.0
 
 
 class Workload(Protocol):

@@ -25,7 +25,7 @@ BACK_OFF_S: Final = 0.1
 """How long to wait after a definite failure before reporting it."""
 
 Call = Callable[[Any, Invocation, int], Awaitable[Response]]
-"""Performss an invocation on a session. The integer is the minimum log index for sequential reads."""
+"""Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
 
 
 async def registers(session: Registers, invocation: Invocation, min_index: int) -> Response:

@@ -1,45 +1,57 @@
 """leases: locks that expire after a time to live.
 
 A slow holder may still believe that it has an expired lock, so the guarantees concern fencing tokens: each is greater
-than all earlier ones, and an old token releases nothing. An unreleased lease must also last for its full TTL.
+than all earlier ones, and an old token releases nothing. An unreleased lease must also last for its full TTL, and
+expire soon afterwards if the leader is stable.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.invariants import FencedLocks, LeaseTimes
-from raftstorm.harness.client import Invocation
+from raftstorm.checkers.invariants import FencedLocks, LeaseExpiry, LeaseTimes
+from raftstorm.checkers.invariants.lease_expiry import GRACE_S
+from raftstorm.harness.client import ClientFactory, Invocation
 from raftstorm.harness.generator import Source
+from raftstorm.harness.node import Node
 from raftstorm.harness.session import Leases
-from raftstorm.harness.system import Response
+from raftstorm.harness.system import Response, System
 from raftstorm.harness.workload import WorkloadOptions
+from raftstorm.workloads.client import client_factory
 from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.objects import MIN_SUCCESSES, Objects
 
-TTL_S: Final = 1.0
+TTL_S: Final = WorkloadOptions().lease_ttl_s
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
     """Generates lock operations. Leases expire, so a key stays usable after an indeterminate outcome."""
-    return LockGenerator(after_unknown=None, kept=0.4)
+    return LockGenerator(after_unknown=None, kept=0.4, abandoned=0.2)
 
 
-async def call(session: Leases, invocation: Invocation, min_index: int) -> Response:
+async def call(session: Leases, invocation: Invocation, min_index: int, ttl_s: float = TTL_S) -> Response:
     assert invocation.key is not None
     if invocation.f == "acquire":
-        return await session.acquire_for(invocation.key, TTL_S)
+        return await session.acquire_for(invocation.key, ttl_s)
     return await session.release(invocation.key, invocation.value)
 
 
 def promises(options: WorkloadOptions) -> Sequence[Checker]:
-    share = options.lease_share
-    return (FencedLocks(lease=True), *(() if share is None else (LeaseTimes(TTL_S * share),)))
+    ttl_s, share = options.lease_ttl_s, options.lease_share
+    if share is None:
+        return (FencedLocks(lease=True),)
+    return (FencedLocks(lease=True), LeaseTimes(ttl_s * share), LeaseExpiry(ttl_s, ttl_s / share + GRACE_S))
 
 
-WORKLOAD: Final = Objects(
+class LeaseWorkload(Objects):
+    def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
+        return client_factory(system, nodes, partial(call, ttl_s=options.lease_ttl_s), timeout_s=options.call_timeout_s)
+
+
+WORKLOAD: Final = LeaseWorkload(
     name="leases",
     prefix="lease",
     needs=(Leases,),

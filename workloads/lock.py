@@ -31,7 +31,7 @@ STALE_RELEASE_PROBABILITY: Final = 0.1
 
 
 class LockGenerator(msgspec.Struct, frozen=True):
-    """Generatess acquires and releases, including releases with stale tokens, which must have no effect.
+    """Generates acquires and releases, including releases with stale tokens, which must have no effect.
 
     `held` and `had` map holders to their current and last tokens. A holder is a thread, or a process if
     `released_on_crash`.
@@ -47,6 +47,8 @@ class LockGenerator(msgspec.Struct, frozen=True):
     """The initial value of `left` after an indeterminate outcome."""
     kept: float = 0.0
     """The probability that a holder acquires again instead of releasing."""
+    abandoned: float = 0.0
+    """The probability that a new holder never releases the lock, so that it has to expire."""
     busy_s: float = 0.0
     """The longest time for which a holder uses the lock."""
     released_on_crash: bool = False
@@ -77,6 +79,8 @@ class LockGenerator(msgspec.Struct, frozen=True):
         if event.type is EventType.INFO:
             return self._with(held=others, left=self.after_unknown if self.left is None else self.left)
         if event.f == "acquire" and event.type is EventType.OK:
+            if self.abandoned and context.dice.random() < self.abandoned:
+                return self._with(held=others)
             busy = self._busy_now(holder, context)
             return self._with(held={**others, holder: event.value}, had={**self.had, holder: event.value}, busy=busy)
         if event.f == "release" and (event.type is EventType.OK or event.error == "not-held"):

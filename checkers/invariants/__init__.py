@@ -11,6 +11,7 @@ from raftstorm.checkers.invariants.counter import CounterBounds
 from raftstorm.checkers.invariants.exactly_once import ExactlyOnce
 from raftstorm.checkers.invariants.exceptions import UnhandledExceptions
 from raftstorm.checkers.invariants.fenced_locks import FencedLocks
+from raftstorm.checkers.invariants.lease_expiry import LeaseExpiry
 from raftstorm.checkers.invariants.lease_times import LeaseTimes
 from raftstorm.checkers.invariants.log_order import LogOrder
 from raftstorm.checkers.invariants.long_fork import LongFork
@@ -27,6 +28,7 @@ __all__ = [
     "CounterBounds",
     "ExactlyOnce",
     "FencedLocks",
+    "LeaseExpiry",
     "LeaseTimes",
     "LogOrder",
     "LongFork",

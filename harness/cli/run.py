@@ -61,6 +61,7 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option("--rate", type=float, help="Total operations per second; 0 for no limit.  [default: 200]")
 @click.option("--keys", type=int, help="Keys in use at once, for each workload.  [default: 5]")
 @click.option("--ops-per-key", type=int, help="Operations on a key before a new one replaces it.  [default: 300]")
+@click.option("--lease-ttl", type=float, help="Time to live in the leases workload, in seconds.  [default: 1]")
 @click.option("--time-limit", type=float, help="Length of the main phase in seconds.  [default: 30]")
 @click.option("--call-timeout", type=float, help="Client request timeout in seconds.  [default: 3]")
 @click.option(

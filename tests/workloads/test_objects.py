@@ -183,7 +183,7 @@ def test_leases_run_out_in_the_hands_of_their_holders(leases: Run) -> None:
 
 
 def test_early_lease_expiry_is_detected(leases: Run) -> None:
-    [_, times] = LEASES.promises(WorkloadOptions())
+    [_, times, _] = LEASES.promises(WorkloadOptions())
     result = times.check(Recording(leases.history), Budget())
     assert result.verdict is Verdict.INVALID
     assert LEASES.promises(WorkloadOptions(lease_share=None)) == LEASES.promises(WorkloadOptions())[:1]

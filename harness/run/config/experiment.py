@@ -68,6 +68,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     """Total operations per second; 0 means unlimited."""
     keys: int = 5
     ops_per_key: int = 300
+    lease_ttl: float = 1.0
+    """The time to live in the leases workload, in seconds."""
     time_limit: float = 30.0
     """Length of the main phase in seconds."""
     call_timeout: float = 3.0
@@ -178,6 +180,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             at_least_once=traits(plugins.load("system", self.system)).at_least_once,
             omitted_operations=traits(plugins.load("system", self.system)).omitted_operations,
             lease_share=self.lease_share,
+            lease_ttl_s=self.lease_ttl,
         )
 
 

@@ -60,6 +60,7 @@ def _check_numbers(experiment: Experiment) -> None:
         ("time-limit", 1),
         ("nemesis-interval", 0.5),
         ("call-timeout", 0.05),
+        ("lease-ttl", 0.1),
         ("judge-time-limit", 0.05),
     ):
         value = getattr(experiment, name.replace("-", "_"))

@@ -97,6 +97,8 @@ CONFLICT: Final = "conflict"
 """A key changed after the transaction had read it, so the transaction wrote nothing."""
 CONDITION: Final = "condition-failed"
 HELD: Final = "held"
+CONTENDED: Final = "contended"
+TTL_TOO_SHORT: Final = "ttl-below-server-minimum"
 NOT_HELD: Final = "not-held"
 
 

@@ -18,7 +18,7 @@ from typing import Final
 from raftstorm.harness.node import Node
 from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.errors import HELD, NO_LEASE, NOT_HELD, TIMEOUT
+from raftstorm.harness.systems.etcd.errors import CONTENDED, HELD, NO_LEASE, NOT_HELD, TIMEOUT, TTL_TOO_SHORT
 from raftstorm.harness.systems.etcd.keys import RANGE, TXN
 from raftstorm.harness.systems.etcd.requester import Requester, SessionBase
 from raftstorm.harness.world import Task, World
@@ -27,6 +27,8 @@ GRANT: Final = "/v3/lease/grant"
 REVOKE: Final = "/v3/lease/revoke"
 KEEP_ALIVE: Final = "/v3/lease/keepalive"
 LOCK: Final = "/v3/lock/lock"
+MAX_TTL_INCREASE_S: Final = 2
+"""etcd raises a TTL to 1.5 election timeouts. More than this would look like a lease that expires late."""
 ENDLESS_S: Final = 24 * 3600
 LOCK_WAIT_S: Final = 0.3
 """How long to wait for a lock that is held."""
@@ -88,7 +90,7 @@ class Locks(SessionBase):
 
     async def _acquire(self, key: str, seconds: float, wait_s: float = LOCK_WAIT_S) -> tuple[Response, int]:
         """Acquire the lock and return its token and lease."""
-        lease = await self._lease(ceil(seconds))
+        lease, revision = await self._lease(ceil(seconds))
         locked = None
         try:
             locked = await self._requester.call(LOCK, {"name": wire.key(key), "lease": str(lease)}, timeout_s=wait_s)
@@ -99,7 +101,7 @@ class Locks(SessionBase):
                 # Until the lock has been requested, nothing can be held.
                 raise error if locked is None and type(error) is Definite else Indefinite(str(error)) from None
             waited = locked is None and str(error) == TIMEOUT
-            raise Refused(HELD) if waited else Definite(str(error)) from None
+            raise await self._refusal(key, revision) if waited else Definite(str(error)) from None
         except BaseException:
             self._revoke_in_background(lease, seconds)
             raise
@@ -107,12 +109,20 @@ class Locks(SessionBase):
             raise Refused(NOT_HELD)  # the lease has expired meanwhile
         return response, lease
 
-    async def _lease(self, seconds: int) -> int:
-        """Grant a lease. It holds no lock yet, so every failure raises Definite."""
+    async def _refusal(self, key: str, revision: int) -> Refused:
+        """Explain a wait that timed out, which a slow server can also cause. HELD requires one owner throughout."""
+        owner = await self._owner(key)
+        return Refused(HELD if owner and wire.integer(owner, "create_revision") <= revision else CONTENDED)
+
+    async def _lease(self, seconds: int) -> tuple[int, int]:
+        """Grant a lease, and return it with the store's revision. It holds no lock yet, so failures raise Definite."""
         try:
-            return wire.integer(await self._requester.call(GRANT, {"TTL": str(seconds)}), "ID")
+            response = await self._requester.call(GRANT, {"TTL": str(seconds)})
         except Indefinite as error:
             raise Definite(str(error)) from error
+        if wire.integer(response, "TTL") > seconds + MAX_TTL_INCREASE_S:
+            raise Definite(TTL_TOO_SHORT)
+        return wire.integer(response, "ID"), wire.revision(response)
 
     def _revoke_in_background(self, lease: int, seconds: float) -> None:
         """Revoke a lease in a background task, which may outlive the session."""
@@ -133,7 +143,8 @@ class Locks(SessionBase):
         pairs = wire.messages(response, "kvs")
         if not pairs:
             return None
-        return Response(value=wire.integer(pairs[0], "create_revision"), log_index=wire.revision(response))
+        created = wire.integer(pairs[0], "create_revision")
+        return Response(value=created, log_index=created)  # the response's own revision may be another client's write
 
     async def _keep_alive(self, lease: int, every_s: float) -> None:
         """Renew a lease over a separate connection. Failures are ignored, as in a naive user of a mutex."""

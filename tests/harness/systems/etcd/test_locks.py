@@ -13,7 +13,7 @@ from tests.harness.systems.etcd.fake import CLOSE, SILENCE, Call, Error, FakeEtc
 
 ACQUIRE: Call = lambda kv: kv.acquire("k")  # noqa: E731
 RELEASE: Call = lambda kv: kv.release("k", 8)  # noqa: E731
-LEASE = done(7, ID="123", TTL="60")
+LEASE = done(7, ID="123", TTL="2")
 LOCKED = done(9, key=text("k/7b"))
 GONE = Error("etcdserver: requested lease not found", 404)
 FULL = Error("etcdserver: mvcc: database space exceeded", 429)
@@ -27,13 +27,17 @@ def lock_key(revision: int) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("responses", "outcome"),
     [
-        ([LEASE, LOCKED, lock_key(8)], Response(value=8, log_index=9)),
+        ([LEASE, LOCKED, lock_key(8)], Response(value=8, log_index=8)),
         # Without a key, a lease holds nothing.
         ([SILENCE], (Definite, "timeout")),
         ([Error("etcdserver: request timed out")], (Definite, "etcd-timeout")),
         # A client that stops waiting revokes its lease, and the outcome is definite only if that is confirmed.
-        ([LEASE, SILENCE, done(9)], (Refused, "held")),
-        ([LEASE, SILENCE, GONE], (Refused, "held")),
+        ([LEASE, SILENCE, done(9), lock_key(7)], (Refused, "held")),
+        ([LEASE, SILENCE, GONE, lock_key(7)], (Refused, "held")),
+        # The wait may have timed out only because the server was slow.
+        ([LEASE, SILENCE, done(9), lock_key(8)], (Refused, "contended")),
+        ([LEASE, SILENCE, done(9), done(9)], (Refused, "contended")),
+        ([done(7, ID="123", TTL="99999")], (Definite, "ttl-below-server-minimum")),
         ([LEASE, SILENCE, SILENCE], (Indefinite, "timeout")),
         ([LEASE, SILENCE, CLOSE], (Indefinite, "timeout")),
         ([LEASE, Error("etcdserver: leader changed"), done(9)], (Definite, "leader-changed")),

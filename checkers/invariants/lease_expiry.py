@@ -1,0 +1,133 @@
+"""Checks that a lease expires in bounded time while the leader is stable.
+
+No system can expire a lease without a leader, and a new leader may restart its time to live. So only *calm periods*
+count: one node reports being leader in one term, and no fault is active except clock faults. Wall-clock faults are no
+excuse, since a time to live must run on a monotonic clock.
+
+A lease is overdue if, within one calm period and with no grant in between, acquires are promptly and continuously
+refused as "held" for longer than the bound. Those refusals also show that the system was serving requests.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.recovery import windows
+from raftstorm.checkers.linearizability.operation_text import at, value
+from raftstorm.checkers.per_key import by_key
+from raftstorm.checkers.verdict import Result
+
+PROMISE: Final = "Under a stable leader, a lease expires soon after its time to live."
+GRACE_S: Final = 5.0
+"""The allowance for rounding a time to live up, noticing the expiry, and committing it."""
+MAX_GAP_NS: Final = 2_000_000_000
+"""A longer silence, between status polls or refusals, could hide a stall."""
+
+
+class _Period(NamedTuple):
+    begin_ns: int
+    end_ns: int
+    leader: str
+
+
+class _Streak(NamedTuple):
+    """Consecutive refusals during one calm period, after `holder` was the last to be granted the lock."""
+
+    holder: Operation
+    period: _Period
+    refusals: list[Operation]
+
+
+@dataclass(frozen=True)
+class LeaseExpiry:
+    """Checks that a lease of `ttl_s` lasts at most `limit_s` seconds of real time."""
+
+    ttl_s: float
+    limit_s: float
+    name: str = "lease-expiry"
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        findings, periods, observed = Findings(), _calm_periods(recording), 0
+        for key, operations in by_key(recording.history.operations).items() if periods else ():
+            budget.spend()
+            acquires = [op for op in operations if op.f == "acquire"]
+            unknown = sorted(op.invoke.time for op in acquires if op.outcome not in (EventType.OK, EventType.FAIL))
+            for streak in _streaks(acquires, periods):
+                observed += 1
+                first, last = streak.refusals[0], streak.refusals[-1]
+                # An indeterminate acquire may take effect at any later time, and start a lease of its own.
+                leases = 1 + bisect_right(unknown, completed_ns(last))
+                if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
+                    self._report(findings, key, streak)
+        return findings.result(self.name, PROMISE, operations=observed, limit_s=self.limit_s)
+
+    def _report(self, findings: Findings, key: str | None, streak: _Streak) -> None:
+        holder, first, last = streak.holder, streak.refusals[0], streak.refusals[-1]
+        lasted_s = round((last.invoke.time - completed_ns(holder)) / 1e9, 3)
+
+        def describe() -> Description:
+            text = (
+                f"process {holder.process} acquired a lease of {self.ttl_s:g} s {at(completed_ns(holder))} with the "
+                f"token {value(holder.value)}, and the lock was still held {lasted_s:.1f} s later, although "
+                f"{streak.period.leader} remained leader and responded to {len(streak.refusals)} acquires meanwhile"
+            )
+            return text, (holder, first, last)
+
+        findings.add("lease-expired-late", describe, key=key, token=holder.value, lasted_s=lasted_s)
+
+
+def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
+    grants = sorted((op for op in acquires if op.outcome is EventType.OK), key=lambda op: op.invoke.time)
+    requested_ns = [op.invoke.time for op in grants]
+    latest_grants = list(accumulate(grants, lambda earlier, later: max(earlier, later, key=completed_ns)))
+    streak: _Streak | None = None
+    for refusal in sorted(filter(_is_prompt_refusal, acquires), key=lambda op: op.invoke.time):
+        begin_ns, end_ns = refusal.invoke.time, completed_ns(refusal)
+        count = bisect_right(requested_ns, end_ns)
+        period = next((each for each in periods if each.begin_ns <= begin_ns and end_ns <= each.end_ns), None)
+        if not count or period is None or completed_ns(holder := latest_grants[count - 1]) > begin_ns:
+            continue
+        if streak and streak.holder is holder and streak.period is period and _follows(streak.refusals[-1], refusal):
+            streak.refusals.append(refusal)
+        else:
+            if streak:
+                yield streak
+            streak = _Streak(holder, period, [refusal])
+    if streak:
+        yield streak
+
+
+def _is_prompt_refusal(op: Operation) -> bool:
+    refused = op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "held"
+    return refused and completed_ns(op) - op.invoke.time <= MAX_GAP_NS
+
+
+def _follows(earlier: Operation, later: Operation) -> bool:
+    return later.invoke.time - completed_ns(earlier) <= MAX_GAP_NS
+
+
+def _calm_periods(recording: Recording) -> list[_Period]:
+    faults = [window for window in windows(recording.history.nemesis) if window.kind != "clock"]
+    polls = sorted(
+        (poll["time"], str(poll.get("node")), str(poll.get("term")))
+        for poll in recording.statuses
+        if poll.get("role") == "leader" and type(poll.get("time")) is int
+    )
+    periods: list[_Period] = []
+    previous_ns, previous_leadership = 0, None
+    for time_ns, node, term in polls:
+        continues = (node, term) == previous_leadership and time_ns - previous_ns <= MAX_GAP_NS
+        if continues and not any(fault.begin_ns <= time_ns and previous_ns <= fault.end_ns for fault in faults):
+            periods[-1] = periods[-1]._replace(end_ns=time_ns)
+        else:
+            periods.append(_Period(time_ns, time_ns, node))
+        previous_ns, previous_leadership = time_ns, (node, term)
+    return [period for period in periods if period.end_ns > period.begin_ns]
