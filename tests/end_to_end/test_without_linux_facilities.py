@@ -1,4 +1,4 @@
-"""Simulator features work without prctl, /proc and CPU affinity, which macOS lacks."""
+"""The simulator and the Docker backend work without prctl, /proc, CPU affinity and libfaketime, as on macOS."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.harness.live.time_travel.simulator_driver import player
 from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
 
 SITECUSTOMIZE = """
-import ctypes, os, sys
+import ctypes, importlib.metadata, os, sys
 
 del os.sched_getaffinity, os.sched_setaffinity
 
@@ -32,7 +32,10 @@ def stat(path, original=os.stat, **options):
     hide_proc("open", [path])
     return original(path, **options)
 
-ctypes.CDLL.__getitem__, os.stat = symbol, stat
+def files(name, original=importlib.metadata.files):
+    return original("missing-package" if name == "libfaketime" else name)
+
+ctypes.CDLL.__getitem__, os.stat, importlib.metadata.files = symbol, stat, files
 sys.addaudithook(hide_proc)
 """
 LONG_NAME = "d" * 120
@@ -80,3 +83,11 @@ def test_the_pytest_fixture() -> None:
     Path("pytest.ini").write_text(f"[pytest]\nraftstorm =\n cluster=sim\n nodes=3\n seed=1\n results={LONG_NAME}\n")
     Path("test_it.py").write_text("def test_it(raftstorm_cluster): raftstorm_cluster.isolate('leader')\n")
     assert "1 passed" in python("-m pytest test_it.py")
+
+
+@pytest.mark.docker
+@pytest.mark.usefixtures("node_image")
+def test_containers_with_clock_faults() -> None:
+    assert "needs Linux with /proc" in " ".join(python("-m raftstorm doctor").split())
+    Path("jump.toml").write_text('[[fault]]\nkind = "clock"\nat = 1\nfor = 1\nvariant = "jump-back-one"\n')
+    python("-m raftstorm run --nodes 1 --workload register --schedule jump.toml --time-limit 4")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import platform
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from shutil import which
@@ -117,3 +118,16 @@ def test_in_containers(tmp_path: Path, run: Run) -> None:
     assert [(fault["kind"], fault["effective"], fault["lifted"]) for fault in verdict["faults"]] == [
         ("partition", 1, 1)
     ]
+
+
+@here
+def test_a_lease_expires_late_if_the_leaders_clock_is_set_back(tmp_path: Path, run: Run) -> None:
+    """Etcd 3.4 orders its leases by the wall clock (etcd-io/etcd 12291)."""
+    version = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=True).stdout
+    if "Version: 3.4." not in version:
+        pytest.skip("later releases have the fix")
+    (tmp_path / "back.toml").write_text(
+        '[[fault]]\nat = 3\nfor = 12\nkind = "clock"\nnodes = ["leader"]\noffset_s = -30'
+    )
+    code, verdict = run("--workload", "leases", "--schedule", "back.toml", "--time-limit", "16")
+    assert (code, {anomaly["kind"] for anomaly in verdict["anomalies"]}) == (1, {"lease-expired-late"})

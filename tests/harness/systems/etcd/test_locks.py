@@ -143,7 +143,7 @@ def test_a_hold_is_kept_alive_until_it_is_released_or_its_session_closed(ends: s
         await world.sleep(30)
         return response
 
-    assert run_calls(world, hold) == [Response(value=8, log_index=9)]
+    assert run_calls(world, hold) == [Response(value=8, log_index=8)]
     assert [request for request in etcd.requests if request.path.endswith("keepalive")] == [
         ("/v3/lease/keepalive", {"ID": "123"})
     ] * 3

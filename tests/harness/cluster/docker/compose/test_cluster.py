@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from contextlib import closing
+from email.utils import parsedate_to_datetime
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -11,11 +13,12 @@ from typing import Any
 import docker
 import pytest
 
+from raftstorm.harness.cluster.clock_setup import ClockSetup
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.cluster.docker.compose import read_project
 from raftstorm.harness.cluster.docker.compose.cluster import ComposeCluster
 from raftstorm.harness.cluster.docker.compose.images import prepare_images
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.node import Address, Node
 from raftstorm.harness.system import Traits
 from raftstorm.harness.world.real import RealWorld
@@ -23,6 +26,7 @@ from tests.end_to_end.processes import leftovers
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 
+DAY_S = 86_400
 PROJECT = """
 services:
   prepare:
@@ -76,6 +80,12 @@ def get(address: Address, path: str = "/", timeout_s: float = 10) -> str | None:
         return None
 
 
+def clock_offset_s(address: Address) -> float:
+    with closing(HTTPConnection(*address, timeout=10)) as connection:
+        connection.request("HEAD", "/")
+        return parsedate_to_datetime(connection.getresponse().headers["Date"]).timestamp() - time.time()
+
+
 class HttpSystem:
     async def status(self, world: object, node: Node, *, timeout_s: float) -> str | None:
         return get((node.host, node.port))
@@ -99,6 +109,8 @@ async def exercise(cluster: ComposeCluster) -> None:
 
     system: Any = HttpSystem()
     faults: Any = cluster.capabilities(RealWorld(1), system)
+    offset_s = 0 if faults.clocks is None else -DAY_S
+    assert not offset_s or (await faults.clocks.shift("f1", {"db": offset_s})).effective
     assert (await faults.processes.pause(["db"])).effective
     assert get(main, timeout_s=0.3) is None, "the wrapper's child must be paused too"
     assert get(node.client_endpoint(8081)), "the sidecar is not part of the server"
@@ -109,6 +121,8 @@ async def exercise(cluster: ComposeCluster) -> None:
     assert (await faults.processes.restart(["db"])).effective
     assert get(main, "/state") == "original\nstarted\nstarted\n"
     assert (await cluster.container_logs())["db"].count(b"started") == 2
+    assert clock_offset_s(main) == pytest.approx(offset_s, abs=600), "the skew must survive a restart"
+    assert clock_offset_s(node.client_endpoint(8081)) == pytest.approx(0, abs=600)
     if faults.power is not None:
         outage = await faults.power.cut(["db"])
         assert outage.details["db"]["lost_bytes"] > 0
@@ -116,9 +130,9 @@ async def exercise(cluster: ComposeCluster) -> None:
         assert (get(main, "/state") or "").startswith("original\n")
 
 
-@pytest.mark.parametrize("faulty_disks", [False, True])
+@pytest.mark.parametrize(("faulty_disks", "skew"), [(False, "vdso"), (True, None)])
 def test_project_is_honoured_and_user_data_is_untouched(
-    tmp_path: Path, name: str, node_image: str, engine: docker.DockerClient, faulty_disks: bool
+    tmp_path: Path, name: str, node_image: str, engine: docker.DockerClient, faulty_disks: bool, skew: Any
 ) -> None:
     if faulty_disks and fuse.is_missing():
         pytest.skip(fuse.MISSING)
@@ -128,7 +142,7 @@ def test_project_is_honoured_and_user_data_is_untouched(
         (tmp_path / path).write_text(text)
     for path in (*files, "data"):
         (tmp_path / path).chmod(0o777)
-    cluster = create_cluster(tmp_path, PROJECT, name, node_image, faulty_disks=faulty_disks)
+    cluster = create_cluster(tmp_path, PROJECT, name, node_image, faulty_disks=faulty_disks, clocks=ClockSetup(skew))
     existing = engine.volumes.create(name)
     try:
         engine.containers.run(node_image, "touch /own/precious", volumes=[f"{name}:/own"], remove=True)
@@ -145,10 +159,18 @@ def test_project_is_honoured_and_user_data_is_untouched(
     assert leftovers(engine, name) == []
 
 
-def test_crash_at_startup_reports_the_log(
-    tmp_path: Path, name: str, node_image: str, engine: docker.DockerClient
+@pytest.mark.parametrize(
+    ("command", "skew", "message"),
+    [
+        ("[sh, -c, 'echo bad flag; exit 7']", None, r"Service db exited with code 7\. Its log ends with: bad flag"),
+        ("[sh, -c, 'echo bad flag; exit 7']", "vdso", r"Service db exited with code 7\. Its log ends with: bad flag"),
+        ("[mistyped]", "vdso", "cannot execute mistyped: No such file"),
+    ],
+)
+def test_failure_at_startup_is_explained(
+    tmp_path: Path, name: str, node_image: str, engine: docker.DockerClient, command: str, skew: Any, message: str
 ) -> None:
-    text = "services: {db: {image: 'IMAGE', command: [sh, -c, 'echo bad flag; exit 7']}}"
-    with pytest.raises(CannotRun, match=r"Service db exited with code 7\. Its log ends with: bad flag"):
-        asyncio.run(create_cluster(tmp_path, text, name, node_image).up())
+    text = f"services: {{db: {{image: 'IMAGE', command: {command}}}}}"
+    with pytest.raises(RaftstormError, match=message):
+        asyncio.run(create_cluster(tmp_path, text, name, node_image, clocks=ClockSetup(skew)).up())
     assert leftovers(engine, name) == []

@@ -19,7 +19,14 @@ from tests.paths import ROOT
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 needs_fuse = pytest.mark.skipif(fuse.is_missing(), reason=fuse.MISSING)
 
-FAULTS = {"partition": "isolate-one", "kill": "one", "pause": "one", "packets": "slow-node", "power": "one"}
+FAULTS = {
+    "partition": "isolate-one",
+    "kill": "one",
+    "pause": "one",
+    "clock": "jump-back-one",
+    "packets": "slow-node",
+    "power": "one",
+}
 """The variant to inject for each kind."""
 
 
