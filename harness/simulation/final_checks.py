@@ -1,6 +1,7 @@
 """The checks that follow the final reads of a simulated run, around the final restart of all nodes.
 
-    quiet period -> rest -> membership change, transfer -> rest -> every kind of request -> (restart) -> rest -> state
+    rest -> membership change and transfer -> rest -> every kind of request
+        -> (restart) -> rest -> state of the probe's keys -> damaged copies of a disk
 
 They stop at the run's first finding, because later ones would mostly be its consequences.
 """
@@ -13,6 +14,7 @@ from functools import partial
 from raftstorm.checkers.raft_invariants import describe_violation
 from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
 from raftstorm.harness.simulation.cluster import SimulatedCluster
+from raftstorm.harness.simulation.damaged_copies import check_damaged_copies
 from raftstorm.harness.simulation.interface import Problem, Report
 from raftstorm.harness.simulation.quiescence import wait_for_rest
 
@@ -23,6 +25,7 @@ class FinalChecks:
     """Calls `report` with the id and text of a violation, which must add it to `findings`."""
 
     def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized, *, lease_reads: bool) -> None:
+        self._cluster = cluster
         self._report = report
         self._findings = findings
         self._rest = partial(wait_for_rest, cluster)
@@ -32,7 +35,10 @@ class FinalChecks:
         await self._run(self._rest, self._probe.check_administration, self._rest, self._probe.check_requests)
 
     async def after_restart(self, *, restarted: bool) -> None:
-        await self._run(self._rest, partial(self._probe.check_state, restarted=restarted))
+        await self._run(self._rest, partial(self._probe.check_state, restarted=restarted), self._check_disks)
+
+    async def _check_disks(self) -> Problem | None:
+        return check_damaged_copies(self._cluster)
 
     async def _run(self, *checks: Check) -> None:
         for check in checks:

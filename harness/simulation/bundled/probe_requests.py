@@ -16,10 +16,12 @@ KEYS: Final = {
 """The keys meant for each type. No workload uses them."""
 ALL_KEYS: Final = [key for keys in KEYS.values() for key in keys]
 WRONG_KEY_SHARE: Final = 0.1
+ABORT_SHARE: Final = 0.3
 SHORT_TTL_MS: Final = 1_500
 LONG_TTL_MS: Final = 3_600_000
 
 _VALUES: Final[tuple[Any, ...]] = (None, 0, 1, 1.0, True, "1", [1], [True], [1, 1], {"a": 1}, {"a": True}, {"b": 1})
+_FALSE_CONDITION: Final = ["at-least", f"{PREFIX}0", 1]
 _ELEMENTS: Final = (1, "1", "é", -MAX_COUNTER - 1)
 _AMOUNTS: Final = (0, 1, 1, -1, -1, MAX_COUNTER, -MAX_COUNTER - 1)
 
@@ -49,7 +51,7 @@ class RequestGenerator:
             lambda: {"op": "acquire", "key": key("lock"), **self._ttl()},
             lambda: {"op": "release", "key": (lock := key("lock")), "token": choose((self._model.token(lock) or 1, 1))},
             lambda: {"op": "generate"},
-            *[lambda: {"op": "txn", "steps": [self._step() for _ in range(self._rng.randint(1, 4))]}] * 4,
+            *[lambda: {"op": "txn", "steps": self._steps()}] * 4,
             lambda: {"op": "read", "key": choose(ALL_KEYS)},
             lambda: {"op": "read", "key": key("set"), "contains": choose(_ELEMENTS)},
             lambda: {"op": "read", "keys": ALL_KEYS},
@@ -69,6 +71,10 @@ class RequestGenerator:
         key = self._key("plain")
         current = self._model.execute({"op": "read", "key": key}, 0)["value"]
         return {"key": key, field: self._rng.choice((current, self._rng.choice(_VALUES)))}
+
+    def _steps(self) -> list[list[Any]]:
+        steps = [self._step() for _ in range(self._rng.randint(1, 4))]
+        return [*steps, _FALSE_CONDITION] if self._rng.random() < ABORT_SHARE else steps
 
     def _step(self) -> list[Any]:
         choose, key = self._rng.choice, self._key

@@ -7,12 +7,13 @@ concurrently, so each request has exactly one correct outcome. The requests are 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from itertools import count
+from itertools import chain, count
 from typing import Any, Final
 
 from raftstorm.harness.simulation.bundled.probe_requests import (
     ALL_KEYS,
     AT_THE_LIMITS,
+    KEYS,
     MALFORMED,
     SHORT_TTL_MS,
     RequestGenerator,
@@ -100,7 +101,8 @@ class ProtocolProbe:
                 await self._execute(request)
         generator.ttls_ms += (SHORT_TTL_MS, SHORT_TTL_MS)
         before_expiry = self._world.now() + SHORT_TTL_MS * NS // 2000
-        for request in generator.one_of_each():
+        expiring = [{"op": "write", "key": ALL_KEYS[0], "value": 1}, {"op": "acquire", "key": KEYS["lock"][0]}]
+        for request in chain([{**each, "ttl_ms": SHORT_TTL_MS} for each in expiring], generator.one_of_each()):
             if self._world.now() < before_expiry:
                 await self._execute(request)
         await self._execute({"op": "write", "key": ALL_KEYS[1], "value": 1, "ttl_ms": SHORT_TTL_MS})

@@ -26,7 +26,7 @@ from raftstorm.node_image.replica.command import Operation
 from raftstorm.node_image.replica.command import decode as decode_command
 from raftstorm.node_image.replica.expiry import Timers
 from raftstorm.node_image.replica.session import Sessions
-from raftstorm.node_image.storage import Storage
+from raftstorm.node_image.storage import Storage, snapshot_file
 from tests.harness.exploring.helpers import experiment
 
 Patch = pytest.MonkeyPatch
@@ -91,6 +91,10 @@ def refuse_transfers(patch: Patch) -> None:
     patch.setattr(Raft, "transfer_leadership", lambda self, to, now: None)
 
 
+def skip_snapshot_checksum(patch: Patch) -> None:
+    patch.setattr(snapshot_file, "_checksum", lambda payload: 0)
+
+
 def drain_one_element(patch: Patch) -> None:
     patch.setitem(operations._OPERATIONS, Operation.DRAIN, operations._OPERATIONS[Operation.DEQUEUE])
 
@@ -116,9 +120,12 @@ def execute_retries(patch: Patch) -> None:
         (refuse_transfers, "requests-are-served"),
         (drain_one_element, "responses-follow-the-protocol"),
         (execute_retries, "retries-take-effect-once"),
+        (skip_snapshot_checksum, "disk-faults-stop-the-node"),
     ],
 )
-def test_quiescence_finds_what_the_history_hides(plant: Callable[[Patch], None], rule: str, monkeypatch: Patch) -> None:
+def test_final_checks_find_what_the_history_hides(
+    plant: Callable[[Patch], None], rule: str, monkeypatch: Patch
+) -> None:
     async def skip(*_: object) -> None: ...
 
     plant(monkeypatch)

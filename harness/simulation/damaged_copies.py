@@ -1,0 +1,62 @@
+"""Starts a node from damaged copies of a final disk, which it must refuse.
+
+A corruption fault takes a node out for seconds, so a run has room for only a few. Copies cost no virtual time and
+affect nothing, so every run can try many.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from copy import deepcopy
+from fnmatch import filter as matching
+from random import Random
+from typing import Final
+
+from raftstorm.checkers.raft_invariants import CONVENTIONS
+from raftstorm.checkers.tracebacks import describe_exception
+from raftstorm.harness.node.capabilities import Corruption, FileKind
+from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
+from raftstorm.harness.simulation.disk import Disk
+from raftstorm.harness.simulation.interface import CorruptStorage, Problem
+
+RULE: Final = "disk-faults-stop-the-node"
+CORRUPTIONS: Final = (Corruption.BIT_FLIP, Corruption.BIT_FLIP, Corruption.TRUNCATION) * 2
+Files = Mapping[str, bytes]
+
+
+def check_damaged_copies(cluster: SimulatedCluster) -> Problem | None:
+    """Returns the first damage that a random node does not refuse. The cluster must be at rest."""
+    if RULE in cluster.safety.not_applicable:
+        return None
+    rng = cluster.world.random("damaged-copies")
+    machine = rng.choice(cluster.running)
+    copies = [*_corrupted(machine.disk, rng)]
+    if CONVENTIONS in cluster.implementation.features:  # another design might rebuild a missing file
+        copies += _incomplete(machine.disk.read(), rng)
+    for damage, files in copies:
+        try:
+            cluster.implementation.create_node(machine.config, files, Random(0), machine.clocks(), cluster.safety)
+        except CorruptStorage:
+            continue
+        except Exception as error:
+            return Problem(RULE, machine.name, f"{machine.name} crashes if {damage}: {describe_exception(error)}")
+        return Problem(RULE, machine.name, f"{machine.name} starts from a copy of its disk in which {damage}")
+    return None
+
+
+def _corrupted(disk: Disk, rng: Random) -> Iterator[tuple[str, Files]]:
+    for corruption in CORRUPTIONS:
+        copy = deepcopy(disk)
+        if (damage := copy.harm(corruption, rng, [*SimulatedSystem.files.values()])) is not None:
+            yield f"{damage.file} is damaged at byte {damage.byte} ({corruption})", copy.read()
+
+
+def _incomplete(files: Files, rng: Random) -> Iterator[tuple[str, Files]]:
+    """The oldest and the newest segment stay, since no other file has to mention them."""
+    snapshots = matching(files, SimulatedSystem.files[FileKind.SNAPSHOT])
+    segments = sorted(matching(files, SimulatedSystem.files[FileKind.LOG]))
+    losses = [snapshots, segments] if snapshots else []
+    if inner := segments[1:-1]:
+        losses.append([rng.choice(inner)])
+    for lost in losses:
+        yield f"{', '.join(lost)} is missing", {name: data for name, data in files.items() if name not in lost}
