@@ -180,12 +180,6 @@ def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
     return [FailureGroup(tuple(evidence)) for evidence in groups.values()]
 
 
-def failures(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> Iterator[tuple[Failure, str]]:
-    """Yield each symptom of a stored run once, with the text of its clearest anomaly."""
-    for signature, texts in texts_by_failure(run, verdict).items():
-        yield signature, texts[0]
-
-
 def texts_by_failure(run: Mapping[str, Any], verdict: Mapping[str, Any]) -> dict[Failure, list[str]]:
     """Map each symptom of a stored run to the texts of all its anomalies, clearest first."""
     texts: dict[Failure, list[str]] = {}

@@ -10,10 +10,11 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore
-from raftstorm.results.failure import Failure
+from raftstorm.results.failure import Failure, FailureGroup, merge_groups, restore_groups
 from raftstorm.results.index import FailureStats, Filters
 from raftstorm.results.nightly.history import FailureHistory, failure_histories
 
@@ -54,7 +55,7 @@ class Occurrences(NamedTuple):
 
 
 class Group(NamedTuple):
-    """The failures of one system that violate the same invariant."""
+    """The symptoms of one bug."""
 
     clearest: Occurrences
     others: list[Occurrences]
@@ -63,12 +64,15 @@ class Group(NamedTuple):
 def failure_list(request: Request) -> Response:
     store: RunStore = request.app.state.store
     with store.index() as index:
-        in_runs = index.failures()
-    return render(
-        request,
-        "failures.html.j2",
-        groups=_group_by_invariant(_merge(in_runs, failure_histories(store.nightly_results()))),
+        in_runs, failed_runs = index.failures(), index.runs(Filters(verdict=Verdict.INVALID))
+    nightly = store.nightly_results()
+    bugs = merge_groups(
+        [
+            *(group for run in failed_runs for group in restore_groups(run.failures)),
+            *(group for result in nightly for run in result.runs for group in run.groups),
+        ]
     )
+    return render(request, "failures.html.j2", groups=_group(_merge(in_runs, failure_histories(nightly)), bugs))
 
 
 def failure_page(request: Request) -> Response:
@@ -95,12 +99,19 @@ def failure_page(request: Request) -> Response:
     )
 
 
-def _group_by_invariant(seen: Sequence[Occurrences]) -> list[Group]:
-    """Groups failures by invariant, if known. The most frequent one leads, and client-visible ones win ties."""
-    groups: dict[object, list[Occurrences]] = {}
-    for one in seen:
-        groups.setdefault((one.failure.system, one.failure.rule) if one.failure.rule else one.failure, []).append(one)
-    ranked = [sorted(own, key=lambda one: (-one.times, not one.failure.workload)) for own in groups.values()]
+def _group(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> list[Group]:
+    """Groups symptoms by bug. The most frequent leads; ties go to client-visible ones, then to the bug's clearest."""
+    keys = {symptom: bug.primary.group_key for bug in reversed(bugs) for symptom in bug.symptoms}
+    primaries = {bug.primary for bug in bugs}
+    groups: dict[tuple[str, ...], list[Occurrences]] = {}
+    for one in symptoms:
+        own_key = one.failure.group_key
+        is_own_bug = one.failure.rule or one.failure in primaries
+        groups.setdefault(own_key if is_own_bug else keys.get(one.failure, own_key), []).append(one)
+    ranked = [
+        sorted(members, key=lambda one: (-one.times, not one.failure.workload, one.failure not in primaries))
+        for members in groups.values()
+    ]
     return [Group(first, others) for first, *others in ranked]
 
 

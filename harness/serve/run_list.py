@@ -20,13 +20,12 @@ from raftstorm.results.index.query import terms
 from raftstorm.results.store import RunFolder
 
 PAGE_SIZE: Final = 60
-MAX_FAILURES: Final = 2
 
 
 class Row(NamedTuple):
     run: Entry
     failures: list[ObservedFailure]
-    """The failures that best match the search."""
+    """For each of the run's bugs, the symptom that best matches the search."""
     running: bool
 
 
@@ -80,7 +79,10 @@ def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[Observ
         rule = filters.rule in (None, seen.failure.rule, seen.failure.kind)
         return not rule, -sum(word.lower() in text for word in words)
 
-    return sorted(run.failures, key=rank)[:MAX_FAILURES]
+    by_bug: dict[int, ObservedFailure] = {}
+    for symptom in sorted(run.failures, key=rank):
+        by_bug.setdefault(symptom.group, symptom)
+    return [*by_bug.values()]
 
 
 def options(choices: dict[str, list[str]], name: str, chosen: str | None) -> list[str]:

@@ -11,7 +11,7 @@ from raftstorm.results.availability import FAILOVER_DEFINITION, RECOVERY, RECOVE
 from raftstorm.results.compare.compared_run import ComparedRun
 from raftstorm.results.compare.fault_alignment import align_faults
 from raftstorm.results.compare.rows import NOTHING, Row, Tone, metric_row, text_row
-from raftstorm.results.failure import failures
+from raftstorm.results.failure import failure_groups
 from raftstorm.results.metrics import THROUGHPUT, extract_metrics
 from raftstorm.results.report.faults import Fault
 from raftstorm.results.report.formatting import outcome
@@ -67,7 +67,7 @@ def _verdicts(sides: Sides) -> Iterable[Row]:
         "why", _both(sides, lambda side: plain(mapping(side.verdict.get("cause")).get("text") or "", 1200))
     )
     found = _both(
-        sides, lambda side: {str(failure): description for failure, description in failures(side.run, side.verdict)}
+        sides, lambda side: {str(group.primary): group.text for group in failure_groups(side.run, side.verdict)}
     )
     for name in _names(found):
         yield text_row(name, (found[0].get(name, ""), found[1].get(name, "")))

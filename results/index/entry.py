@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -13,7 +13,15 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.cause.verdict_json import stored
 from raftstorm.results.comments import read_comments
 from raftstorm.results.errors import StoreError
-from raftstorm.results.failure import Failure, ObservedFailure, failure, texts_by_failure, with_rules
+from raftstorm.results.failure import (
+    Failure,
+    FailureGroup,
+    ObservedFailure,
+    failure,
+    failure_groups,
+    texts_by_failure,
+    with_rules,
+)
 from raftstorm.results.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.report.untrusted_values import plain
@@ -141,10 +149,21 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         interrupted=result.interrupted,
         cause=_cause(verdict),
         metrics=extract_metrics(verdict),
-        failures=tuple(ObservedFailure(found, texts[0]) for found, texts in texts_by.items()),
+        failures=_symptoms(texts_by, failure_groups(run, verdict)),
     )
     words = {found: "\n".join([_names(found), *texts[:MAX_TEXTS]]) for found, texts in texts_by.items()}
     return checked, words, _causes(entry.system, verdict)
+
+
+def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGroup]) -> tuple[ObservedFailure, ...]:
+    """Lists each symptom once, numbered by the first bug that shows it. A bug's clearest symptom comes first."""
+    numbers: dict[Failure, int] = {}
+    for number, group in enumerate(groups, start=1):
+        for symptom in group.symptoms:
+            numbers.setdefault(symptom, number)
+    for symptom in texts:  # an unexplained symptom is merged into the bug that explains another like it
+        numbers.setdefault(symptom, 1 + next(i for i, group in enumerate(groups) if group.includes(symptom)))
+    return tuple(ObservedFailure(symptom, texts[symptom][0], number) for symptom, number in numbers.items())
 
 
 def _causes(system: str, verdict: Mapping[str, Any]) -> dict[Failure, str]:

@@ -18,7 +18,7 @@ from tests.results.fake_runs import make, write_hostile
 
 
 @pytest.mark.parametrize(
-    ("values", "more_is_better", "told"),
+    ("values", "more_is_better", "expected"),
     [
         ((100.0, 112.0), False, ("100 ms", "112 ms", "+12 %", Tone.SAME)),
         ((100.0, 125.0), False, ("100 ms", "125 ms", "+25 %", Tone.WORSE)),

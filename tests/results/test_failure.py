@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.results.failure import Failure, failure, failures
+from raftstorm.results.failure import Failure, failure, texts_by_failure
 
 
 def vote(node: str, term: int, *, rule: str | None = "votes-are-kept") -> dict[str, Any]:
@@ -29,7 +29,7 @@ def test_different_invariants_differ() -> None:
 def test_each_symptom_is_listed_once() -> None:
     stale = {"checker": "register: linearizable", "kind": "stale-read", "text": "first", "key": "r1"}
     verdict = {"anomalies": [stale, {**stale, "text": "second", "key": "r2"}, vote("n1", 3), "damaged"]}
-    assert list(failures({"options": {"system": "etcd"}}, verdict)) == [
+    assert [(one, texts[0]) for one, texts in texts_by_failure({"options": {"system": "etcd"}}, verdict).items()] == [
         (Failure("etcd", "register", "linearizable", "stale-read"), "first"),
         (Failure("etcd", "", "simulation", "safety", "votes-are-kept"), vote("n1", 3)["text"]),
     ]
@@ -40,5 +40,7 @@ def test_clearest_anomaly_comes_first() -> None:
     stale = {"checker": "register: linearizable", "kind": "stale-read"}
     anomalies = [{**stale, "text": text, "key": text} for text in ("early", "clear", "other")]
     cause = {"rule": "reads-are-confirmed", "text": "n5 still answered", "claims": [], "anomalies": [1, 0]}
-    found = [(one.rule, text) for one, text in failures({}, {"cause": cause, "anomalies": anomalies})]
+    found = [
+        (one.rule, texts[0]) for one, texts in texts_by_failure({}, {"cause": cause, "anomalies": anomalies}).items()
+    ]
     assert found == [("reads-are-confirmed", "clear"), ("", "other")]

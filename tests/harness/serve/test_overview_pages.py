@@ -121,3 +121,15 @@ def test_a_killed_run_shows_a_partial_report(tmp_path: Path) -> None:
         assert '<iframe id="report"' in server.get("/runs/killed/").text
         assert "Not checked" in server.get("/runs/killed/report.html").text
         assert '"gone"' in server.get("/runs/killed/events").text
+
+
+def test_one_bug_is_one_failure_whichever_checkers_report_it(tmp_path: Path) -> None:
+    stale = {"kind": "stale-read", "checker": "register: linearizable", "text": "read 4", "operations": [3, 9]}
+    behind = stale | {"kind": "index-behind", "checker": "register: linearizable-by-index", "text": "index 2"}
+    lost = stale | {"kind": "lost-write", "text": "lost 7", "operations": [20, 30]}
+    write(tmp_path, "run", 1, [behind, stale, stale | {"checker": "register: read-consistency"}, lost])
+    with served(tmp_path) as server:
+        failures, runs = server.get("/failures/").text, server.get("/").text
+    assert sorted(re.findall(r'class="name"><a href="one[^>]*>([\w-]+)', failures)) == ["lost-write", "stale-read"]
+    assert re.findall(r"<p><b>([\w-]+)</b>", runs) == ["stale-read", "lost-write"]
+    assert "more failure" not in runs

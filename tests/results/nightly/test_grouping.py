@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftstorm.results.failure import ObservedFailure, failure_groups, failures, flatten_groups
+from raftstorm.results.failure import ObservedFailure, failure_groups, flatten_groups, texts_by_failure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL
@@ -78,7 +78,9 @@ def test_junit_has_one_case_per_bug(
 
 @pytest.mark.parametrize("verdict", [{"anomalies": STALE}, {"anomalies": STALE + LOST}, ONE_CAUSE, TWO_CAUSES])
 def test_ungrouped_results_of_earlier_releases_still_match(verdict: dict[str, Any], tmp_path: Path) -> None:
-    earlier = store(tmp_path, 1, tuple(ObservedFailure(*symptom) for symptom in failures({}, verdict)))
+    earlier = store(
+        tmp_path, 1, tuple(ObservedFailure(one, texts[0]) for one, texts in texts_by_failure({}, verdict).items())
+    )
     current = store(tmp_path, 2, flatten_groups(failure_groups({}, verdict)))
     write_outputs(current, [earlier], [])
     content = json.loads((current / "night.json").read_text())
