@@ -15,7 +15,7 @@ from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
 from benchmarks.situations.catalogue import SITUATIONS
-from benchmarks.situations.observer import met
+from benchmarks.situations.observer import count_situations
 
 
 def main() -> int:
@@ -28,7 +28,7 @@ def main() -> int:
     runs, times = Counter[str](), Counter[str]()
     with ProcessPoolExecutor(options.jobs, get_context("spawn")) as pool:
         seeds = range(options.seed, options.seed + options.runs)
-        for done, one in enumerate(pool.map(met, seeds), 1):
+        for done, one in enumerate(pool.map(count_situations, seeds), 1):
             runs.update(one.keys())
             times.update(one)
             if done % 20 == 0:

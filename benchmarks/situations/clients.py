@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from benchmarks.situations.around import Around, Part, cut_by
+from benchmarks.situations.detector import ClusterView, Detector, first_overwritten_index
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.world.virtual import NS
 from raftstorm.node_image.raft import Raft, Role
@@ -17,22 +17,22 @@ from raftstorm.node_image.replica.messages import ForwardWrites
 from raftstorm.node_image.replica.requests import COMMANDS, BadRequest, parse_command
 
 
-class Clients(Part):
-    def __init__(self, around: Around) -> None:
-        super().__init__(around)
-        self.looks = {ForwardWrites: self._forwarded, AppendEntries: self._append}
+class ClientDetector(Detector):
+    def __init__(self, view: ClusterView) -> None:
+        super().__init__(view)
+        self.delivery_hooks = {ForwardWrites: self._forwarded, AppendEntries: self._append}
 
-    def is_asked(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterable[str]:
+    def on_request(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterable[str]:
         with suppress(BadRequest):
             if request.get("op") in COMMANDS:
-                return self._comes(machine, raft, parse_command({**request}))
+                return self._on_command(machine, raft, parse_command({**request}))
         return ()
 
     def _forwarded(self, sender: str, machine: Machine, raft: Raft, message: ForwardWrites) -> Iterator[str]:
         for _, data in message.writes:
-            yield from self._comes(machine, raft, decode(data))
+            yield from self._on_command(machine, raft, decode(data))
 
-    def _comes(self, machine: Machine, raft: Raft, command: Command) -> Iterator[str]:
+    def _on_command(self, machine: Machine, raft: Raft, command: Command) -> Iterator[str]:
         assert machine.node is not None
         if raft.role is not Role.LEADER or not command.session:
             return
@@ -44,14 +44,14 @@ class Clients(Part):
         index = last.result.log_index
         if index <= replica.snapshot_index and index < raft.first_index:
             yield "retry-snapshot"
-        committed = self.around.cluster.safety.committed
-        if committed[last.used - 1].time < self.around.cluster.world.now() - SESSION_TTL_S * NS:
+        committed = self.view.cluster.safety.committed
+        if committed[last.used - 1].time < self.view.cluster.world.now() - SESSION_TTL_S * NS:
             yield "retry-late"
 
     def _append(self, sender: str, machine: Machine, raft: Raft, message: AppendEntries) -> Iterator[str]:
-        """Commands that this node has proposed stay with it until something is committed in their places."""
+        """Detects an append that overwrites a pending proposal."""
         assert machine.node is not None
-        cut = cut_by(raft, message)
+        cut = first_overwritten_index(raft, message)
         if cut is None:
             return
         proposals = machine.node.replica._pending._proposals

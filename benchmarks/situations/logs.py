@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from benchmarks.situations.around import Around, Part, Told, cut_by, follows
+from benchmarks.situations.detector import ClusterView, Detector, StepState, accepts_append, first_overwritten_index
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.messages import AppendAccepted, AppendEntries, Heartbeat, InstallSnapshot
@@ -13,28 +13,28 @@ from raftstorm.node_image.storage import recover
 from raftstorm.node_image.storage.injected_bugs import recover_truncated_entries
 
 
-class Logs(Part):
-    def __init__(self, around: Around) -> None:
-        super().__init__(around)
-        self.looks = {
+class LogDetector(Detector):
+    def __init__(self, view: ClusterView) -> None:
+        super().__init__(view)
+        self.delivery_hooks = {
             AppendEntries: self._append,
             AppendAccepted: self._accepted,
             Heartbeat: self._heartbeat,
             InstallSnapshot: self._snapshot,
         }
 
-    def starts(self, machine: Machine, raft: Raft) -> Iterable[str]:
+    def on_start(self, machine: Machine, raft: Raft) -> Iterable[str]:
         files = machine.disk.read()
         return ["cut-revived"] if recover_truncated_entries(files).entries != recover(files).entries else []
 
-    def ends(self, raft: Raft, last: Told) -> Iterable[str]:
+    def on_exit(self, raft: Raft, last: StepState) -> Iterable[str]:
         return ["lost-tail"] if raft.last_index > raft.durable_index else []
 
     def _append(self, sender: str, machine: Machine, raft: Raft, message: AppendEntries) -> Iterator[str]:
-        if not follows(raft, message):
+        if not accepts_append(raft, message):
             if message.term >= raft.term and raft.term_at(message.previous_index) is not None:
                 yield "previous"
-        elif cut_by(raft, message) is not None:
+        elif first_overwritten_index(raft, message) is not None:
             yield "cut"
             if raft.last_index > raft.durable_index:
                 yield "cut-syncing"
@@ -42,7 +42,7 @@ class Logs(Part):
             yield "late-append"
 
     def _heartbeat(self, sender: str, machine: Machine, raft: Raft, message: Heartbeat) -> Iterator[str]:
-        leader = self.around.rafts[sender]
+        leader = self.view.rafts[sender]
         if not message.term == leader.term >= raft.term:
             return
         if leader.term_at(raft.last_index) not in (None, raft.term_at(raft.last_index)):

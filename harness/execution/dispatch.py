@@ -114,11 +114,11 @@ def _end_event(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:
 def _simulate_and_check(
     plan: Plan, folder: RunFolder, progress: Progress, display: Display
 ) -> tuple[dict[str, Any], bool]:
-    from raftstorm.harness.simulation.record import NotKept
+    from raftstorm.harness.simulation.record import NotStored
 
     try:
         interrupted = _simulate(plan, folder, progress, display)
-    except NotKept as error:
+    except NotStored as error:
         from raftstorm.harness.execution.in_memory import verdict_in_memory
 
         folder.discard()

@@ -108,15 +108,15 @@ class ForkableSimulation(Simulation):
         super().__init__(plan, world=self._own_world)
 
     def _phase(self, name: str, seconds: float | None = None) -> Any:
-        if name == "main" and self.conductor is not None:
-            self.conductor.__class__ = _ForkableCoordinator
+        if name == "main" and self.coordinator is not None:
+            self.coordinator.__class__ = _ForkableCoordinator
         return super()._phase(name, seconds)
 
     def apply_fork(self, fork: Fork) -> None:
         """Switch to the fork's random choices before the next event."""
         self._own_world.apply_fork(fork)
-        if isinstance(self.conductor, _ForkableCoordinator):
-            self.conductor.apply_fork(fork)
+        if isinstance(self.coordinator, _ForkableCoordinator):
+            self.coordinator.apply_fork(fork)
 
     def partial_result(self) -> Simulated:
         return self._collect()

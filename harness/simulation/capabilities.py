@@ -24,8 +24,8 @@ from raftstorm.harness.world.virtual import NS
 
 RESTART_S: Final = 0.05
 """The delay between a restart or the return of power and the process running."""
-LOOK_S: Final = 0.005
-ANSWER_S: Final = 10.0
+POLL_INTERVAL_S: Final = 0.005
+RECOVERY_TIMEOUT_S: Final = 10.0
 """How long a process may take to recover and take part after its start."""
 
 
@@ -65,27 +65,27 @@ class SimulatedNetwork:
         listed = sorted(links)
         self._cuts[fault] = [*self._cuts.get(fault, ()), *listed]
         self.cluster.network.cut(listed)
-        heard = [link for link in listed if self.cluster.network.hears(*link)]
+        heard = [link for link in listed if self.cluster.network.is_open(*link)]
         return _evidence(self._describe(listed), [f"{link.target} hears {link.source}" for link in heard])
 
     async def heal(self, fault: str) -> Evidence:
         links = self._cuts.pop(fault, [])
-        self.cluster.network.mend(links)
+        self.cluster.network.reconnect(links)
         return _evidence(self._describe(links))
 
     async def verify_healed(self) -> Evidence:
-        deaf = [
+        blocked = [
             f"{target} does not hear {source}"
             for source in self.cluster.names
             for target in self.cluster.names
-            if source != target and not self.cluster.network.hears(source, target)
+            if source != target and not self.cluster.network.is_open(source, target)
         ]
-        return _evidence({"deaf": deaf}, deaf)
+        return _evidence({"deaf": blocked}, blocked)
 
     def _describe(self, links: Iterable[Link]) -> dict[str, Any]:
         network = self.cluster.network
         return {
-            link.label: "open" if network.hears(*link) else f"silent, {dropped} dropped so far"
+            link.label: "open" if network.is_open(*link) else f"silent, {dropped} dropped so far"
             for link in links
             for dropped in (network.dropped.get(link, 0),)
         }
@@ -110,9 +110,9 @@ class _MachineFaults:
         return _evidence(details, [f"{name} refuses to start from its disk" for name in refused])
 
     async def _wait_until(self, holds: Callable[[], bool]) -> None:
-        deadline = self.cluster.world.now() + int(ANSWER_S * NS)
+        deadline = self.cluster.world.now() + int(RECOVERY_TIMEOUT_S * NS)
         while not holds() and self.cluster.world.now() < deadline:
-            await self.cluster.world.sleep(LOOK_S)
+            await self.cluster.world.sleep(POLL_INTERVAL_S)
 
     async def verify_healed(self) -> Evidence:
         machines = self.cluster.machines.values()
@@ -185,25 +185,25 @@ class SimulatedPackets:
         return _evidence({link.label: self._describe(link) for link in links})
 
     async def heal(self, fault: str) -> Evidence:
-        links, hindrance = self._active.pop(fault, ([], Impairment()))
+        links, impairment = self._active.pop(fault, ([], Impairment()))
         for link in links:
-            if hindrance.clogged:
+            if impairment.clogged:
                 self.cluster.network.unclog(link)
         self._apply_impairments(links)
         return _evidence({link.label: self._describe(link) for link in links})
 
     async def verify_healed(self) -> Evidence:
-        impaired = self.cluster.network.disturbed
+        impaired = self.cluster.network.impaired_links
         return _evidence({}, [f"what {link.source} sends to {link.target} is disturbed" for link in impaired])
 
     def _apply_impairments(self, links: Iterable[Link]) -> None:
         for link in links:
-            hindrances = (hindrance for others, hindrance in self._active.values() if link in others)
-            self.cluster.network.hinder(link, combine(one for one in hindrances if not one.clogged))
+            impairments = (impairment for others, impairment in self._active.values() if link in others)
+            self.cluster.network.impair(link, combine(one for one in impairments if not one.clogged))
 
     def _describe(self, link: Link) -> dict[str, Any]:
-        way = self.cluster.network.direction(*link)
-        return {**way.hindrance.as_dict(), "clogged": bool(way.clogs)}
+        direction = self.cluster.network.direction(*link)
+        return {**direction.impairment.as_dict(), "clogged": bool(direction.clogs)}
 
 
 class SimulatedPower(_MachineFaults):
@@ -260,8 +260,8 @@ class SimulatedDisks(_MachineFaults):
         if APPLICATION not in self.cluster.implementation.features:
             return _evidence({}, ["an external node has no files of its own to corrupt"])
         among = file_patterns(SimulatedSystem(self.cluster), file_kind)
-        if trouble := majority_error({*self._damages, *names}, self.cluster.machines):
-            return _evidence({}, [trouble])
+        if problem := majority_error({*self._damages, *names}, self.cluster.machines):
+            return _evidence({}, [problem])
         for machine in self._machines(names):
             if machine.runs:
                 machine.kill()
@@ -277,7 +277,7 @@ class SimulatedDisks(_MachineFaults):
 
     async def repair(self, names: Collection[str]) -> Evidence:
         for machine in self._machines(names):
-            machine.speed = machine.usual_speed
+            machine.speed = machine.normal_speed
             machine.disk.failing.clear()
             damage = self._damages.pop(machine.name, None)
             if damage is not None:
@@ -288,6 +288,6 @@ class SimulatedDisks(_MachineFaults):
 
     async def verify_healed(self) -> Evidence:
         impaired = [
-            m.name for m in self.cluster.machines.values() if m.disk.failing or m.speed != m.usual_speed or m.damaged
+            m.name for m in self.cluster.machines.values() if m.disk.failing or m.speed != m.normal_speed or m.damaged
         ]
         return _evidence({}, [f"{name}'s disk is not repaired" for name in impaired])

@@ -109,7 +109,7 @@ class SimulatedCluster:
     def _deliver(self, sender: str, to: str, message: Any) -> None:
         machine = self.machines.get(to)
         if machine is not None:
-            machine.hear(sender, message)
+            machine.receive(sender, message)
 
     def _rafts(self) -> list[tuple[RaftState, Clocks]]:
         return [(machine.node.raft, machine.clocks()) for machine in self.running if machine.node is not None]
@@ -151,7 +151,7 @@ class ClientPort:
         side = _ServerSide(self, self._number, client)
         client.peer = side
         self._connections[self._number] = side
-        self._machine.give(lambda node, clocks: side.greet(node.config.node, node.replica.applied))
+        self._machine.submit(lambda node, clocks: side.greet(node.config.node, node.replica.applied))
         return client
 
     def submit(self, request: Mapping[str, Any], on_response: Callable[[dict[str, Any]], None]) -> int:
@@ -165,7 +165,7 @@ class ClientPort:
     def requested(self, connection: int, line: bytes) -> None:
         request, checker = _decode(line), self._machine._context.safety.application
 
-        def ask(node: Any, clocks: Clocks) -> Any:
+        def deliver(node: Any, clocks: Clocks) -> Any:
             if checker is None:
                 return node.client_line(connection, request, clocks)
             checker.on_request(self._machine.name, connection, request)
@@ -174,11 +174,11 @@ class ClientPort:
             finally:
                 checker.on_request_handled()
 
-        self._machine.give(ask)
+        self._machine.submit(deliver)
 
     def closed_by_client(self, connection: int) -> None:
         if self._connections.pop(connection, None) or self._callbacks.pop(connection, None):
-            self._machine.give(lambda node, clocks: self._notify_closed(node, connection))
+            self._machine.submit(lambda node, clocks: self._notify_closed(node, connection))
 
     def _notify_closed(self, node: Any, connection: int) -> Any:
         if (checker := self._machine._context.safety.application) is not None:
@@ -240,11 +240,11 @@ class SimulatedSystem(RaftSystem):
         statuses: list[Status] = []
         await world.sleep(STATUS_S)
 
-        def look(node: Any, clocks: Any) -> list[Any]:
+        def read_status(node: Any, clocks: Any) -> list[Any]:
             statuses.append(_status(node, clocks))
             return []
 
-        machine.give(look)
+        machine.submit(read_status)
         if not statuses:  # it is down or stopped: a later answer would be too late
             await world.sleep(timeout_s - STATUS_S)
             return None

@@ -26,9 +26,9 @@ State = tuple[Any, ...]
 DOWN: Final = 0
 FAR: Final = 10
 """A node that lags by this many entries counts as far behind."""
-MOST_BEHIND: Final = 2
+MAX_TERM_LAG: Final = 2
 """Larger term differences are clamped to this."""
-MOST_LEADERS: Final = 2
+MAX_LEADERS: Final = 2
 NEVER_ASKED: Final = -1
 
 
@@ -52,10 +52,10 @@ class Coverage:
     def lost(self, number: int, sender: str, to: str) -> None:
         pass
 
-    def on_event(self, node: str, event: str, **facts: Any) -> None:
+    def on_event(self, node: str, event: str, **fields: Any) -> None:
         assert self._cluster is not None
         if event == "role":
-            current = (facts["term"], facts["role"])
+            current = (fields["term"], fields["role"])
             if self._last_roles.get(node) == current and current[1] != LEADER:
                 return  # a follower's commit index follows its leader's
             self._last_roles[node] = current
@@ -79,7 +79,7 @@ def abstract(cluster: SimulatedCluster) -> list[State]:
     last_terms = {raft.id: raft.term_at(raft.last_index) or 0 for raft in rafts}
     top_last = max(last_terms.values(), default=0)
     committed = len(cluster.safety.committed)
-    leaders = min(sum(raft.role == LEADER for raft in rafts), MOST_LEADERS)
+    leaders = min(sum(raft.role == LEADER for raft in rafts), MAX_LEADERS)
     return [
         (leaders, DOWN)
         if machine.node is None
@@ -87,9 +87,9 @@ def abstract(cluster: SimulatedCluster) -> list[State]:
             leaders,
             2 - machine.paused,
             _ROLES[machine.node.raft.role],
-            min(top_term - machine.node.raft.term, MOST_BEHIND),
+            min(top_term - machine.node.raft.term, MAX_TERM_LAG),
             _length_class(machine.node.raft.last_index - committed),
-            min(top_last - last_terms[machine.node.raft.id], MOST_BEHIND),
+            min(top_last - last_terms[machine.node.raft.id], MAX_TERM_LAG),
             _lag_class(committed - machine.node.raft.commit),
             *_membership(machine.node.raft),
             _reaches_quorum(cluster, machine, machine.node.raft),
@@ -126,11 +126,11 @@ def _reaches_quorum(cluster: SimulatedCluster, machine: Machine, raft: RaftState
     """Returns 1 if the node can exchange messages with a quorum. Followers are skipped to save time."""
     if raft.role == FOLLOWER:
         return NEVER_ASKED
-    hears = cluster.network.hears
+    is_open = cluster.network.is_open
     name = machine.name
     others = {
         other.name
         for other in cluster.running
-        if other is machine or (not other.paused and hears(name, other.name) and hears(other.name, name))
+        if other is machine or (not other.paused and is_open(name, other.name) and is_open(other.name, name))
     }
     return int(has_quorum(raft.configuration, others))

@@ -10,7 +10,7 @@ from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.message_log import MessageLog
 from raftstorm.harness.world.virtual import NS
 
-LATELY_NS: Final = NS
+GRACE_NS: Final = NS
 """Liveness checks ignore a link for this long after the user has interfered with it."""
 
 
@@ -38,7 +38,7 @@ class InFlightMessages(MessageLog):
 
     def __init__(self) -> None:
         super().__init__()
-        self.under_way: dict[int, InFlightMessage] = {}
+        self.pending: dict[int, InFlightMessage] = {}
         """The in-flight messages by number, oldest first."""
         self.arrived: InFlightMessage | None = None
         """The last message that was delivered."""
@@ -61,11 +61,11 @@ class InFlightMessages(MessageLog):
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         super().sent(number, sender, to, message)
-        self.under_way[number] = InFlightMessage(number, sender, to, message, self.now(), self._describe(message))
+        self.pending[number] = InFlightMessage(number, sender, to, message, self.now(), self._describe(message))
 
     def delivered(self, number: int, sender: str, to: str) -> None:
         super().delivered(number, sender, to)
-        in_flight = self.under_way.pop(number, None)
+        in_flight = self.pending.pop(number, None)
         if in_flight is None:  # the second copy of a duplicated message
             return
         self.arrived = in_flight
@@ -76,10 +76,10 @@ class InFlightMessages(MessageLog):
 
     def lost(self, number: int, sender: str, to: str) -> None:
         super().lost(number, sender, to)
-        self.under_way.pop(number, None)
+        self.pending.pop(number, None)
 
     def admits(self, number: int, sender: str, to: str, data: bytes) -> bool:
-        in_flight = self.under_way.get(number)
+        in_flight = self.pending.get(number)
         if in_flight is not None and in_flight.held:
             in_flight.data = data
             return False
@@ -88,20 +88,20 @@ class InFlightMessages(MessageLog):
     def interferes(self, sender: str, to: str) -> bool:
         touched_at = self._touched.get((sender, to))
         return touched_at is not None and (
-            self.now() - touched_at < LATELY_NS
+            self.now() - touched_at < GRACE_NS
             or any(
                 in_flight.held and (in_flight.sender, in_flight.to) == (sender, to)
-                for in_flight in self.under_way.values()
+                for in_flight in self.pending.values()
             )
         )
 
     # User commands
 
-    def letter(self, number: int) -> InFlightMessage:
+    def get(self, number: int) -> InFlightMessage:
         """Returns an in-flight message. Raises BadInput for an unknown number."""
-        if number not in self.under_way:
+        if number not in self.pending:
             raise BadInput(f"No message {number} is on its way: `messages` lists those that are.")
-        return self.under_way[number]
+        return self.pending[number]
 
     def hold(self, number: int) -> None:
         """Withholds a message until the user delivers or drops it."""
@@ -122,12 +122,12 @@ class InFlightMessages(MessageLog):
         )
         self._cluster.network.arrive(in_flight.sender, in_flight.to, number, data)
 
-    def let_go(self) -> None:
+    def release_all(self) -> None:
         """Delivers all held messages in the order in which they were sent."""
-        for number in [number for number, in_flight in self.under_way.items() if in_flight.held]:
+        for number in [number for number, in_flight in self.pending.items() if in_flight.held]:
             self.deliver(number)
 
     def _touch(self, number: int) -> InFlightMessage:
-        in_flight = self.letter(number)
+        in_flight = self.get(number)
         self._touched[in_flight.sender, in_flight.to] = self.now()
         return in_flight

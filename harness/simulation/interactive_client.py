@@ -19,13 +19,13 @@ from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.workload import Workload, owner
 
 SESSION: Final = "you"
-PATIENCE_S: Final = 30.0
+TIMEOUT_S: Final = 30.0
 """The request timeout. It is long because the user may step through every message."""
 AGAIN: Final = "again"
 
 
 class InteractiveClient:
-    """Sends the user's requests. `answered` describes the last response."""
+    """Sends the user's requests. `last_response` describes the last response."""
 
     def __init__(self, cluster: SimulatedCluster, workloads: Sequence[Workload]) -> None:
         self._cluster = cluster
@@ -39,13 +39,13 @@ class InteractiveClient:
         """The highest log index that it has seen."""
         self.waiting = 0
         """The number of its unanswered requests."""
-        self.answered: str | None = None
+        self.last_response: str | None = None
 
     def check(self, words: Sequence[str]) -> None:
         """Raises BadInput if the words are not a valid request."""
         self._parse(words)
 
-    def ask(self, words: Sequence[str], on_response: Callable[[str], object]) -> str:
+    def send(self, words: Sequence[str], on_response: Callable[[str], object]) -> str:
         """Sends a request and returns its description. The callback later receives the response's."""
         node, request = self._parse(words)
         if is_command(request) and "seq" not in request:
@@ -91,14 +91,14 @@ class InteractiveClient:
             self._newest = max(self._newest, response.get("index", 0))
             outcome = describe_response(response)
         self.waiting -= 1
-        self.answered = f"{node} -> you: {outcome}"
-        on_response(self.answered)
+        self.last_response = f"{node} -> you: {outcome}"
+        on_response(self.last_response)
 
     def _session(self, node: str) -> RaftSession:
         if node not in self._sessions:
             where = next(each for each in self._cluster.nodes if each.name == node)
             self._sessions[node] = self._system.connect(
-                self._cluster.world, where, timeout_s=PATIENCE_S, session=SESSION
+                self._cluster.world, where, timeout_s=TIMEOUT_S, session=SESSION
             )
         return self._sessions[node]
 

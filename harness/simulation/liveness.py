@@ -179,16 +179,18 @@ class LivenessMonitor:
         return {
             name
             for name in self._cluster.names
-            if name != machine.name and network.has_heard(name, machine.name, since)
+            if name != machine.name and network.has_delivered(name, machine.name, since)
         }
 
     def _recent_followers(self, leader: Machine) -> Iterator[str]:
         """Yields the nodes that heard the leader so recently that they must refuse to vote."""
         since = self._cluster.world.now() - int(HEARD_WITHIN * leader.config.election_timeout_s * NS)
         for name in self._cluster.names:
-            if name != leader.name and self._cluster.network.has_heard(leader.name, name, since):
+            if name != leader.name and self._cluster.network.has_delivered(leader.name, name, since):
                 yield name
 
     def _can_answer(self, other: Machine, machine: Machine) -> bool:
         network = self._cluster.network
-        return not other.paused and network.hears(machine.name, other.name) and network.hears(other.name, machine.name)
+        return (
+            not other.paused and network.is_open(machine.name, other.name) and network.is_open(other.name, machine.name)
+        )

@@ -30,7 +30,7 @@ from raftstorm.harness.simulation.safety import Safety, Violation
 from raftstorm.harness.simulation.triggers.events import ProtocolEvents
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 
-Feed = Callable[[Node, Clocks], list[Effect]]
+NodeInput = Callable[[Node, Clocks], list[Effect]]
 
 PERIOD_NS: Final = 1_000
 """A node that wants to be woken at once is woken after this long: time must advance."""
@@ -44,7 +44,7 @@ class DiskSpeed:
     replace_s: float = 0.002
 
 
-SOUND: Final = DiskSpeed()
+DEFAULT_DISK_SPEED: Final = DiskSpeed()
 
 
 @dataclass(frozen=True)
@@ -88,7 +88,7 @@ class Machine:
         self.pid = 0
         """The id of the current or last process. Each start increments it."""
         self.disk = Disk(context.world.adopt(f"machine-{self.name}", Random(rng.getrandbits(64))))
-        self.speed = self.usual_speed = SOUND
+        self.speed = self.normal_speed = DEFAULT_DISK_SPEED
         self.crash_in: int | None = None
         """Lose power after this many more effects."""
         self.crash_torn = False
@@ -121,10 +121,10 @@ class Machine:
         return self.node is not None
 
     @property
-    def is_sound(self) -> bool:
+    def is_healthy(self) -> bool:
         """True if the process is active and its disk is healthy."""
-        able = self.node is not None and self.node.started and not self.paused
-        return able and self.speed == self.usual_speed and not self.disk.failing
+        active = self.node is not None and self.node.started and not self.paused
+        return active and self.speed == self.normal_speed and not self.disk.failing
 
     def start(self) -> bool:
         """Starts the node's process. Returns False if it cannot recover from its disk."""
@@ -141,17 +141,17 @@ class Machine:
                 self.config, files, rng, self.clocks(), self._context.safety
             )
         except DiskError as error:
-            self.say(f"ERROR   files: the process ends: {error}")
+            self.log_message(f"ERROR   files: the process ends: {error}")
             return False
         except CorruptStorage as error:
             level = "ERROR   " if self.damaged else "CRITICAL"
-            self.say(f"{level} storage: the node must not start: {error}")
+            self.log_message(f"{level} storage: the node must not start: {error}")
             return False
         except Exception as error:
             self._log_failure(error)
             return False
         self.node = node
-        self.say(f"INFO    raft: start: term {node.raft.term}, applied {node.replica.applied}")
+        self.log_message(f"INFO    raft: start: term {node.raft.term}, applied {node.replica.applied}")
         self._notify("start", term=node.raft.term)
         self._step(node, type(node).start)
         if self.node is node:  # it survived writing its first trace record
@@ -159,7 +159,7 @@ class Machine:
             self._context.safety.compare_state(node)
         return True
 
-    def write_down(self) -> None:
+    def write_final_trace(self) -> None:
         """Writes a final trace record when the run ends."""
         if self.node is not None and not self.paused:
             for effect in self.node.stop(self.clocks()):
@@ -217,13 +217,13 @@ class Machine:
         passed = self._world.now() * oscillator.rate / NS
         return Clocks(oscillator.offset_s + passed, oscillator.epoch_s + passed + self.wall_shift_s)
 
-    def say(self, line: str) -> None:
+    def log_message(self, line: str) -> None:
         """Appends a line to the node's log."""
         self.log.append(f"{self._world.now() / NS:.6f} {self.name} {line}")
 
     # Inputs
 
-    def hear(self, sender: str, message: Any) -> None:
+    def receive(self, sender: str, message: Any) -> None:
         """Delivers a message from a peer."""
 
         def receive(node: Node, clocks: Clocks) -> list[Effect]:
@@ -232,9 +232,9 @@ class Machine:
                 self._events.emit_message("receive", self.name, sender, message)
             return node.peer_message(sender, message, clocks)
 
-        self.give(receive)
+        self.submit(receive)
 
-    def give(self, node_input: Feed) -> None:
+    def submit(self, node_input: NodeInput) -> None:
         """Passes an input to the process. It is queued during a pause, and lost if the process is down."""
         node = self.node
         if node is None:
@@ -244,11 +244,11 @@ class Machine:
         else:
             self._step(node, node_input)
 
-    def _submit_to(self, node: Node, node_input: Feed) -> None:
+    def _submit_to(self, node: Node, node_input: NodeInput) -> None:
         if self.node is node:
-            self.give(node_input)
+            self.submit(node_input)
 
-    def _step(self, node: Node, node_input: Feed) -> None:
+    def _step(self, node: Node, node_input: NodeInput) -> None:
         safety, installed = self._context.safety, self._context.safety.installed
         try:
             before = self._events.sample(node.raft) if self._events.listeners else None
@@ -260,7 +260,7 @@ class Machine:
                 self._notify_state(node)
             self._execute(node, effects)
         except DiskError as error:
-            self.say(f"ERROR   files: the process ends: {error}")
+            self.log_message(f"ERROR   files: the process ends: {error}")
             self.kill()
         except Exception as error:
             self._log_failure(error)
@@ -274,7 +274,7 @@ class Machine:
         if not self._context.implementation.is_node_failure(error):
             self._context.abort(error)
             raise error
-        self.say("CRITICAL the node failed\n" + "".join(traceback.format_exception(error)).rstrip())
+        self.log_message("CRITICAL the node failed\n" + "".join(traceback.format_exception(error)).rstrip())
 
     def _notify_state(self, node: Node) -> None:
         state = (node.raft.term, node.raft.role, node.raft.commit)
@@ -320,7 +320,7 @@ class Machine:
                 return
 
     def _fail_power(self, tear: str | None = None) -> None:
-        self.say("INFO    machine: the power fails")
+        self.log_message("INFO    machine: the power fails")
         self.lose_power(tear)
 
     def _send(self, node: Node, effect: Effect) -> None:
@@ -370,7 +370,7 @@ class Machine:
         self.traces.append(msgspec.json.encode({**clocks, **effect.record, "pid": self.pid}))
 
     def _restart(self, node: Node, effect: Effect) -> None:
-        self.say(f"INFO    machine: restarting: {effect.reason}")
+        self.log_message(f"INFO    machine: restarting: {effect.reason}")
         pending_power_fault = self.crash_in, self.crash_torn
         self.kill()
         self.start()
@@ -387,10 +387,10 @@ class Machine:
         try:
             done()
         except DiskError as error:
-            self.say(f"ERROR   files: the process ends: {error}")
+            self.log_message(f"ERROR   files: the process ends: {error}")
             self.kill()
             return
-        self.give(lambda node, clocks: node.synced(token, clocks))
+        self.submit(lambda node, clocks: node.synced(token, clocks))
 
 
 _EXECUTORS: Final[dict[str, Callable[[Machine, Node, Any], None]]] = {

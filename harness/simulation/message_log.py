@@ -11,7 +11,7 @@ import msgspec
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.observer import Observer
 
-MOST_LINES: Final = 200_000
+MAX_LINES: Final = 200_000
 """Only the newest lines are kept, because a safety violation ends the run."""
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -29,7 +29,7 @@ class MessageLog:
     def __init__(self) -> None:
         self.now: Callable[[], int] = lambda: 0
         self._describe: Callable[[Any], str] = repr
-        self._lines: deque[bytes] = deque(maxlen=MOST_LINES)
+        self._lines: deque[bytes] = deque(maxlen=MAX_LINES)
 
     def attach(self, cluster: SimulatedCluster) -> None:
         self.now = cluster.world.now

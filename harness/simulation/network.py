@@ -67,7 +67,7 @@ class _Direction:
     """The time (ns) at which a rate-limited link finishes its backlog."""
     cuts: int = 0
     clogs: int = 0
-    hindrance: Impairment = NO_IMPAIRMENT
+    impairment: Impairment = NO_IMPAIRMENT
     held: list[tuple[int, bytes]] = field(default_factory=list)
     """Messages that wait while it is clogged."""
 
@@ -108,10 +108,10 @@ class Network:
         direction = self.direction(sender, to)
         if direction.clogs:
             direction.held.append((number, data))
-        elif direction.hindrance is NO_IMPAIRMENT:
+        elif direction.impairment is NO_IMPAIRMENT:
             self._schedule(direction, sender, to, number, data, self._normal_delay())
         else:
-            copies = 1 + (self._codec.may_duplicate(message) and self._rng.random() < direction.hindrance.duplicate)
+            copies = 1 + (self._codec.may_duplicate(message) and self._rng.random() < direction.impairment.duplicate)
             self._send_impaired(direction, sender, to, number, data, copies)
 
     def _normal_delay(self) -> int:
@@ -120,20 +120,20 @@ class Network:
     def _send_impaired(
         self, direction: _Direction, sender: str, to: str, number: int, data: bytes, copies: int
     ) -> None:
-        hindrance, rng = direction.hindrance, self._rng
+        impairment, rng = direction.impairment, self._rng
         for _ in range(copies):
-            if rng.random() < hindrance.loss or (hindrance.corrupt and rng.random() < hindrance.corrupt):
+            if rng.random() < impairment.loss or (impairment.corrupt and rng.random() < impairment.corrupt):
                 self._lose(number, sender, to)
                 continue
-            delay = int((DELAY_S + hindrance.delay_s) * NS * (0.5 + rng.random()))
-            if hindrance.jitter_s:
-                delay = max(0, delay + int(hindrance.jitter_s * NS * (2 * rng.random() - 1)))
-            if hindrance.bytes_per_s:
+            delay = int((DELAY_S + impairment.delay_s) * NS * (0.5 + rng.random()))
+            if impairment.jitter_s:
+                delay = max(0, delay + int(impairment.jitter_s * NS * (2 * rng.random() - 1)))
+            if impairment.bytes_per_s:
                 now = self._world.now()
-                direction.free = max(direction.free, now) + int(len(data) / hindrance.bytes_per_s * NS)
+                direction.free = max(direction.free, now) + int(len(data) / impairment.bytes_per_s * NS)
                 delay += direction.free - now
-            if rng.random() < hindrance.slow:
-                late = delay + int(hindrance.slow_s * NS * rng.random())
+            if rng.random() < impairment.slow:
+                late = delay + int(impairment.slow_s * NS * rng.random())
                 self._world.call_at(self._world.now() + late, lambda: self._arrive(sender, to, number, data))
             else:
                 self._schedule(direction, sender, to, number, data, delay)
@@ -180,7 +180,7 @@ class Network:
         for link in links:
             self.direction(*link).cuts += 1
 
-    def mend(self, links: Collection[Link]) -> None:
+    def reconnect(self, links: Collection[Link]) -> None:
         for link in links:
             self.direction(*link).cuts -= 1
 
@@ -196,29 +196,29 @@ class Network:
             for number, data in held:
                 self._schedule(direction, *link, number, data, self._normal_delay())
 
-    def hinder(self, link: Link, hindrance: Impairment) -> None:
+    def impair(self, link: Link, impairment: Impairment) -> None:
         """Sets the link's impairment. Clogging is set separately, by `clog`."""
-        self.direction(*link).hindrance = hindrance
+        self.direction(*link).impairment = impairment
 
     @property
-    def disturbed(self) -> list[Link]:
+    def impaired_links(self) -> list[Link]:
         """The links that are clogged or impaired."""
         return [
             Link(*link)
             for link, direction in self._directions.items()
-            if direction.clogs or direction.hindrance is not NO_IMPAIRMENT
+            if direction.clogs or direction.impairment is not NO_IMPAIRMENT
         ]
 
-    def is_fair(self, sender: str, to: str) -> bool:
+    def is_unimpaired(self, sender: str, to: str) -> bool:
         """Returns True if the link is neither cut, impaired nor intercepted."""
         intercepted = any(each is not None and each.interferes(sender, to) for each in (self.interceptor, self.filter))
-        return self.hears(sender, to) and self.direction(sender, to).hindrance is NO_IMPAIRMENT and not intercepted
+        return self.is_open(sender, to) and self.direction(sender, to).impairment is NO_IMPAIRMENT and not intercepted
 
-    def has_heard(self, sender: str, to: str, since: int) -> bool:
+    def has_delivered(self, sender: str, to: str, since: int) -> bool:
         """Whether a message has arrived since a moment (ns), even if it was sent long before."""
         return self.direction(sender, to).heard > since
 
-    def hears(self, sender: str, to: str) -> bool:
+    def is_open(self, sender: str, to: str) -> bool:
         """Whether messages currently get through."""
         direction = self.direction(sender, to)
         return not direction.cuts and not direction.clogs

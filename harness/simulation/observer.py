@@ -12,5 +12,5 @@ class Observer(Protocol):
     def delivered(self, number: int, sender: str, to: str) -> None: ...
     def lost(self, number: int, sender: str, to: str) -> None: ...
 
-    def on_event(self, node: str, event: str, **facts: Any) -> None:
+    def on_event(self, node: str, event: str, **fields: Any) -> None:
         """Reports start, crash, pause, resume, or role (a change of term, role or commit index)."""

@@ -49,7 +49,7 @@ class Progress:
             self._committed = committed
             self._periods = {}
             return None
-        healthy = {machine.name: machine for machine in self._cluster.running if machine.is_sound}
+        healthy = {machine.name: machine for machine in self._cluster.running if machine.is_healthy}
         self._periods = {
             name: period for name in healthy if (period := self._stable_period(name, healthy, leader)) is not None
         }
@@ -88,7 +88,7 @@ class Progress:
 
     def _are_connected(self, one: str, other: str) -> bool:
         network = self._cluster.network
-        return network.is_fair(one, other) and network.is_fair(other, one)
+        return network.is_unimpaired(one, other) and network.is_unimpaired(other, one)
 
     def _highest_term(self) -> int:
         return max(machine.node.raft.term for machine in self._cluster.running if machine.node is not None)

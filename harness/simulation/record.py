@@ -25,7 +25,7 @@ ENGINE: Final = "simulation"
 FILES: Final = (LOG, TRACE)
 
 
-class NotKept(StoreError):
+class NotStored(StoreError):
     """The run finished but could not be stored. `simulated` holds its result."""
 
     def __init__(self, simulated: Simulated, why: StoreError) -> None:
@@ -42,7 +42,7 @@ def record(
     try:
         keep(plan, folder, simulated, messages, command or shlex.join(["raftstorm", *sys.argv[1:]]))
     except StoreError as error:
-        raise NotKept(simulated, error) from error
+        raise NotStored(simulated, error) from error
     return simulated
 
 

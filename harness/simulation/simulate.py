@@ -53,7 +53,7 @@ from raftstorm.harness.simulation.safety import Violation
 from raftstorm.harness.simulation.tunables import apply_settings, choose_extremes
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
 
-PEACE_S: Final = 3.0
+QUIET_PERIOD_S: Final = 3.0
 """The length of the final quiet period, during which terms must not change."""
 
 
@@ -147,7 +147,7 @@ class Simulation:
             observer.attach(self.cluster)
         speed = swarm.disk_speed(rng)
         for machine in self.cluster.machines.values():
-            machine.speed = machine.usual_speed = speed
+            machine.speed = machine.normal_speed = speed
         self.outcome = Simulated(experiment, plan.script, drawn=_displayed_settings(configs[names[0]], speed))
         skipped = self.cluster.safety.not_applicable
         self.outcome.implementation = self._implementation.name
@@ -155,7 +155,7 @@ class Simulation:
             "checked": {rule: invariant.text for rule, invariant in INVARIANTS.items() if rule not in skipped},
             "not_applicable": skipped,
         }
-        self.conductor: Coordinator | None = None
+        self.coordinator: Coordinator | None = None
         """Set from the main phase on."""
         self.recorder = MemoryRecorder(self._world.now)
         self._healed = False
@@ -172,7 +172,7 @@ class Simulation:
             rule, text, details = self.cluster.safety.violation
             self._find("safety", rule, text, **details)
             for machine in self.cluster.machines.values():
-                machine.write_down()
+                machine.write_final_trace()
         except RestartFailed as error:
             self._find("liveness", "data-survives-a-restart", str(error))
         except CannotRun as error:
@@ -202,7 +202,7 @@ class Simulation:
             if self._steered
             else None
         )
-        self.conductor = coordinator = Coordinator(
+        self.coordinator = coordinator = Coordinator(
             self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
         )
         await self._run_with_final_checks(coordinator)
@@ -236,19 +236,19 @@ class Simulation:
             self._find("liveness", "everybody-catches-up", what)
 
     def _busy_nodes(self) -> frozenset[str]:
-        assert self.conductor is not None
-        return self.conductor.busy_nodes()
+        assert self.coordinator is not None
+        return self.coordinator.busy_nodes()
 
     def _on_status(self, status: bytes) -> None:
         """Records a polled node status and reports progress."""
         self.outcome.statuses.append(status)
         stop = self._tick(self.outcome.phases[-1]["name"], self._world.now())
-        if stop and self.conductor is not None and self.conductor.interrupted is None:
-            self.conductor.stop()
+        if stop and self.coordinator is not None and self.coordinator.interrupted is None:
+            self.coordinator.stop()
 
     async def _check_quiet_period(self) -> None:
         before = self._terms()
-        await self._world.sleep(PEACE_S)
+        await self._world.sleep(QUIET_PERIOD_S)
         if self._final_reads[EventType.INVOKE] and not self._final_reads[EventType.OK]:
             what = "no final read was answered, with all faults lifted and a leader elected"
             self._find("liveness", "reads-are-answered", what)
@@ -282,12 +282,12 @@ class Simulation:
         for name, machine in self.cluster.machines.items():
             outcome.traces[name] = machine.traces
             outcome.logs[name] = machine.log
-        if self.conductor is not None:
-            outcome.interrupted = self.conductor.interrupted
-            outcome.states = self.conductor.states
-            if self.conductor.stopped_after_s is not None:
+        if self.coordinator is not None:
+            outcome.interrupted = self.coordinator.interrupted
+            outcome.states = self.coordinator.states
+            if self.coordinator.stopped_after_s is not None:
                 outcome.experiment = msgspec.structs.replace(
-                    outcome.experiment, time_limit=self.conductor.stopped_after_s
+                    outcome.experiment, time_limit=self.coordinator.stopped_after_s
                 )
         outcome.end = self._world.now()
         outcome.messages = self.cluster.network.sent
@@ -300,8 +300,8 @@ WALL_BASE_NS: Final = 1_700_000_000 * NS
 
 
 def _swarm_plan(rng: Random, plan: Plan, *, leases: bool) -> Plan:
-    kinds = swarm.some_kinds(rng, plan.kinds)
-    workloads = swarm.some_workloads(rng, plan.workloads)
+    kinds = swarm.choose_kinds(rng, plan.kinds)
+    workloads = swarm.choose_workloads(rng, plan.workloads)
     read_mode = swarm.read_mode(rng) if leases else None
     concurrency = swarm.concurrency(rng)
     requested = plan.experiment

@@ -66,5 +66,9 @@ class SnapshotCatchUp:
 
     def _are_unimpaired(self, leader: Machine, follower: Machine) -> bool:
         network = self._cluster.network
-        healthy = all(machine.speed == machine.usual_speed for machine in (leader, follower))
-        return healthy and network.is_fair(leader.name, follower.name) and network.is_fair(follower.name, leader.name)
+        healthy = all(machine.speed == machine.normal_speed for machine in (leader, follower))
+        return (
+            healthy
+            and network.is_unimpaired(leader.name, follower.name)
+            and network.is_unimpaired(follower.name, leader.name)
+        )

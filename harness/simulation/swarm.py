@@ -30,7 +30,7 @@ VARIANT_SHARE: Final = 0.6
 INTERVAL_FACTORS: Final = (0.1, 0.2, 0.4)
 CONCURRENCIES: Final = ("2n", "6n")
 """The choices when `--concurrency` is not given. Many clients give an isolated leader a long divergent log."""
-MOST_WORKLOADS: Final = 3
+MAX_WORKLOADS: Final = 3
 SHORT_SHARE: Final = 0.7
 READ_MODES: Final = (None, None, "lease")
 """The choices when `--read-mode` is not given."""
@@ -50,7 +50,7 @@ def simulated(kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
     }
 
 
-def some_kinds(rng: Random, kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
+def choose_kinds(rng: Random, kinds: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
     """Picks a non-empty subset of the kinds and of their variants."""
     names = sorted(kinds)
     if "trigger" in kinds and rng.random() < SPARSE_SHARE:
@@ -60,20 +60,20 @@ def some_kinds(rng: Random, kinds: Mapping[str, FaultKind]) -> dict[str, FaultKi
         chosen = [name for name in names if rng.random() < KIND_SHARE]
     if not chosen and names:
         chosen = [rng.choice(names)]
-    return {name: VariantSubset(kinds[name], _some_variants(rng, kinds[name])) for name in chosen}
+    return {name: VariantSubset(kinds[name], _choose_variants(rng, kinds[name])) for name in chosen}
 
 
-def _some_variants(rng: Random, kind: FaultKind) -> tuple[str, ...]:
+def _choose_variants(rng: Random, kind: FaultKind) -> tuple[str, ...]:
     names = list(kind.variants)
     chosen = [name for name in names if rng.random() < VARIANT_SHARE]
     return tuple(chosen or [rng.choice(names)])
 
 
-def some_workloads(rng: Random, workloads: Sequence[Workload]) -> list[Workload]:
+def choose_workloads(rng: Random, workloads: Sequence[Workload]) -> list[Workload]:
     """Picks one to three workloads, or all of them if there are fewer than three."""
-    if len(workloads) < MOST_WORKLOADS:
+    if len(workloads) < MAX_WORKLOADS:
         return list(workloads)
-    chosen = rng.sample(range(len(workloads)), rng.randint(1, MOST_WORKLOADS))
+    chosen = rng.sample(range(len(workloads)), rng.randint(1, MAX_WORKLOADS))
     return [workloads[number] for number in sorted(chosen)]
 
 

@@ -23,7 +23,7 @@ class Observer:
         self.outcome = simulation.outcome
         self.network = network
         self.client = client
-        self.answered: Event | None = None
+        self.last_response: Event | None = None
         self.election: Mapping[str, Any] = {}
         """The latest `leader` event."""
         simulation.recorder.subscribe(self._observe)
@@ -34,7 +34,7 @@ class Observer:
 
     def _observe(self, event: Event) -> None:
         if event.process != NEMESIS and event.type is EventType.OK:
-            self.answered = event
+            self.last_response = event
 
     @property
     def leader(self) -> tuple[str, int] | None:
@@ -63,11 +63,11 @@ def response_arrives(observer: Observer) -> Condition:
     """Triggers on the response to the user's pending request, or else on any client's."""
     if observer.client.waiting:
         waiting = observer.client.waiting
-        return lambda: observer.client.answered if observer.client.waiting < waiting else None
-    before = observer.answered
+        return lambda: observer.client.last_response if observer.client.waiting < waiting else None
+    before = observer.last_response
 
     def check() -> str | None:
-        now = observer.answered
+        now = observer.last_response
         return None if now is None or now is before else f"{now.node} responded to {describe_operation(now)}"
 
     return check
@@ -93,11 +93,11 @@ def entry_commits(observer: Observer) -> Condition:
 
 def message_arrives(observer: Observer) -> Condition:
     """Triggers when a message reaches a node, or a response reaches the user."""
-    before, answered = observer.network.arrived, observer.client.answered
+    before, answered = observer.network.arrived, observer.client.last_response
 
     def check() -> str | None:
-        if observer.client.answered is not answered:
-            return observer.client.answered
+        if observer.client.last_response is not answered:
+            return observer.client.last_response
         now = observer.network.arrived
         return None if now is None or now is before else f"{now.sender} -> {now.to}: {now.words}"
 

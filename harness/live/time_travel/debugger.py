@@ -189,8 +189,8 @@ class Debugger:
 
     @property
     def _controller(self) -> Controller | None:
-        conductor = self.simulation.conductor
-        return None if conductor is None else conductor.steering
+        coordinator = self.simulation.coordinator
+        return None if coordinator is None else coordinator.steering
 
     # Commands.
 
@@ -234,17 +234,17 @@ class Debugger:
         """Applies a state-changing command. This must be deterministic, since seeks replay it."""
         verb, *rest = words
         if verb == "ask":
-            return {"text": self._client.ask(rest, self._on_client_response)}
+            return {"text": self._client.send(rest, self._on_client_response)}
         if verb in _MESSAGE_COMMANDS:
             action, done = _MESSAGE_COMMANDS[verb]
-            messages = [self.messages_in_flight.letter(number) for number in self._numbers(verb, rest)]
+            messages = [self.messages_in_flight.get(number) for number in self._numbers(verb, rest)]
             for message in messages:
                 action(self.messages_in_flight, message.number)
             return {"text": "\n".join(f"{done}: {message}" for message in messages)}
         if verb == "stop":
             return self._stop()
         if verb == "heal":
-            self.messages_in_flight.let_go()
+            self.messages_in_flight.release_all()
         return self._steer(words)
 
     def _on_client_response(self, text: str) -> None:
@@ -253,7 +253,7 @@ class Debugger:
     def _numbers(self, verb: str, rest: Sequence[str]) -> list[int]:
         if not rest or not all(word.isdigit() for word in rest):
             raise BadInput(f"{verb} takes one or more message numbers: `messages` lists them.")
-        return [self.messages_in_flight.letter(int(word)).number for word in dict.fromkeys(rest)]
+        return [self.messages_in_flight.get(int(word)).number for word in dict.fromkeys(rest)]
 
     def _steer(self, words: Sequence[str]) -> Advance:
         steering, world = self._controller, self._world
@@ -279,7 +279,7 @@ class Debugger:
 
     def _stop(self) -> Response:
         self._ending = True
-        self.messages_in_flight.let_go()
+        self.messages_in_flight.release_all()
         if self._controller is not None and self._phase == "main":
             self._controller.finish()
         return {"text": STOPPING} if self._controller is None else self._controller.stop_response()

@@ -68,7 +68,7 @@ def _node_status(machine: Machine, now_ns: int) -> dict[str, Any]:
 
 def messages(network: InFlightMessages) -> dict[str, Any]:
     """Lists the messages in flight."""
-    pending = list(network.under_way.values())
+    pending = list(network.pending.values())
     return {
         "text": "\n".join(map(str, pending)) or "no messages are in flight",
         "messages": [

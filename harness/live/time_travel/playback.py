@@ -62,19 +62,19 @@ class _Playback:
 
     @property
     def _steering(self) -> Controller | None:
-        coordinator = self.simulation.conductor
+        coordinator = self.simulation.coordinator
         return None if coordinator is None else coordinator.steering
 
     def _execute(self, words: Sequence[str]) -> None:
         verb, *arguments = words
         if verb in ("stop", "heal"):
-            self.messages.let_go()
+            self.messages.release_all()
         if verb == "ask":
             self._client.check(arguments)
-            self._client.ask(arguments, lambda response: None)
+            self._client.send(arguments, lambda response: None)
         elif verb in ("hold", "drop", "deliver"):
             for number in dict.fromkeys(arguments):
-                getattr(self.messages, verb)(self.messages.letter(int(number)).number)
+                getattr(self.messages, verb)(self.messages.get(int(number)).number)
         elif verb != "stop":
             self._world.spawn(self._steer(words), name="by-hand")
         elif self._steering is not None and self.simulation.outcome.phases[-1]["name"] == "main":

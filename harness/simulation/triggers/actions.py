@@ -78,7 +78,7 @@ class _Isolation:
         return Evidence(effective=bool(self._links), reason="there is no other node")
 
     async def undo(self) -> Evidence:
-        self._network.mend(self._links)
+        self._network.reconnect(self._links)
         return Evidence(effective=True)
 
 
@@ -113,7 +113,7 @@ class _MachineAction:
             return await self.context.processes.restart(self.targets, prove=False)
         for name in self.targets:
             machine = self.context.cluster.machines[name]
-            machine.speed = machine.usual_speed
+            machine.speed = machine.normal_speed
         return Evidence(effective=True)
 
 

@@ -81,8 +81,7 @@ def test_run_limit() -> None:
 
 
 def test_interrupted_hunt_resumes() -> None:
-    """Nothing is tried twice, the time of earlier sessions counts, and the table is that of a hunt that was not
-    stopped."""
+    """A resumed hunt repeats no run, counts earlier time, and prints the same table."""
     first, second = Clock(), Clock()
     assert set(run_hunt(first, stops=lambda: len(first.tried) >= 4)) == {"easy"}
     rows = run_hunt(second)

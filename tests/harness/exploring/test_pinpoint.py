@@ -24,7 +24,7 @@ from tests.harness.exploring.helpers import experiment
 SMALL = ("--cluster", "sim", "--no-swarm", "--nodes", "3", "--workload", "register", "--time-limit", "8")
 CALM = (*SMALL, "--rate", "10", "--concurrency", "1n")
 RESTARTED = (*CALM, "--bug", "forget-vote", "--nemesis", "restart", "--nemesis-interval", "8", "--seed", "34")
-"""All nodes restart once, early, and show at once that they have forgotten their votes: little is left to try."""
+"""An early restart of all nodes exposes the lost votes at once, which keeps the search short."""
 
 
 def failing_run(runs: Path, *options: str) -> Path:
@@ -102,7 +102,7 @@ from raftstorm.harness.cli import main
 progress.LINE_EVERY_S = 0.2
 main()
 """
-"""The command, with its progress shown at once: it would compute for five seconds before the first line."""
+"""Runs the command without the five-second delay before progress is shown."""
 
 
 def test_interrupt_keeps_partial_results(restarted: Path, tmp_path: Path) -> None:

@@ -22,6 +22,6 @@ def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
     plan, _ = dispatch.prepare_plan({"cluster": "sim", "steered": True, "seed": 1, "nemesis": "none"})
     simulation = Simulation(plan, steered=True)
     simulation.run()
-    assert simulation.conductor is not None
-    assert simulation.conductor.stopped_after_s == 0
-    assert simulation.conductor.interpreter.issued == 0
+    assert simulation.coordinator is not None
+    assert simulation.coordinator.stopped_after_s == 0
+    assert simulation.coordinator.interpreter.issued == 0

@@ -15,7 +15,7 @@ from raftstorm.harness.nemesis.replace import FAULT, Replacement
 from raftstorm.harness.node.capabilities import Capabilities, Evidence, Replacements
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
-from tests.harness.simulation.small import follower, lead, pass_time, run, started
+from tests.harness.simulation.clusters import follower, lead, pass_time, run, started
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 VIEW = ClusterView(NODES, leader="n2")

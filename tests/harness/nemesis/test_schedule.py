@@ -30,7 +30,7 @@ from raftstorm.harness.nemesis.schedule import (
 )
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.run.config.backends import LIMITED_VARIANTS
-from raftstorm.harness.simulation.swarm import VariantSubset, some_kinds
+from raftstorm.harness.simulation.swarm import VariantSubset, choose_kinds
 
 ALL: dict[str, FaultKind] = {kind.name: kind for kind in (PARTITION, KILL, PAUSE, CLOCK)}
 SEEDS = range(40)
@@ -116,7 +116,7 @@ def test_an_isolated_leader_that_is_paused_wakes_up_isolated() -> None:
 def test_companions_use_only_available_variants(seed: int) -> None:
     """A swarm run omits many variants, and the nemesis would reject those."""
     kinds = load_kinds(["partition", "clock", "kill", "membership", "packets", "pause", "restart"])
-    some = some_kinds(Random(seed), kinds)
+    some = choose_kinds(Random(seed), kinds)
     for timed in generate_schedule(Random(seed), some, time_limit_s=60, interval_s=1):
         check_command(timed.command, some)
 

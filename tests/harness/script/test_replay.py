@@ -30,7 +30,7 @@ KINDS = load_kinds(["partition", "kill", "pause", "clock"])
 EXPERIMENT = Experiment(nodes=5, time_limit=20.0, concurrency="3", rate=20.0, call_timeout=1.0)
 NODES = make_nodes(5)
 BEGINS_S = 1.5
-"""Of the main phase, after the run's time 0."""
+"""The start of the main phase, in run time."""
 
 
 @dataclass
@@ -44,7 +44,7 @@ class Played:
 
 
 def play(folder: Path, seed: int, script: Script | None = None) -> Played:
-    """A run of two workloads on a cluster in memory; its faults hit a cluster that is nothing but a record of them."""
+    """Runs two workloads on an in-memory cluster, whose faults are only recorded."""
     world = VirtualWorld(seed)
     system, cluster = MemorySystem(world, NODES), FakeCluster(world)
     path = folder / f"{seed}-{script is not None}.jsonl"

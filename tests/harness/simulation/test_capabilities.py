@@ -14,7 +14,7 @@ from raftstorm.harness.run.config.backends import BACKEND_CAPABILITIES
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.disk import Disk
-from tests.harness.simulation.small import follower, lead, pass_time, run, started
+from tests.harness.simulation.clusters import follower, lead, pass_time, run, started
 
 REQUEST = {"id": 1, "op": "write", "key": "k", "value": 1, "session": "s", "seq": 1, "opened": 0}
 
@@ -130,7 +130,7 @@ def test_a_disturbance_is_read_from_the_link(stage: Stage) -> None:
     assert stage.packets is not None
     details = stage.works(stage.packets.impair("f1", [THERE], Impairment(loss=0.2, delay_s=0.1)))
     assert details == {"n1->n2": {"loss": 0.2, "delay_s": 0.1, "clogged": False}}
-    assert stage.cluster.network.direction(*THERE).hindrance.delay_s == pytest.approx(0.1)
+    assert stage.cluster.network.direction(*THERE).impairment.delay_s == pytest.approx(0.1)
     assert stage.fails(stage.packets.verify_healed()) == "what n1 sends to n2 is disturbed"
     stage.works(stage.packets.verify_active("f1"))
     assert stage.works(stage.packets.heal("f1"))["n1->n2"] == {"clogged": False}
@@ -142,7 +142,7 @@ def test_link_impairments_combine(stage: Stage) -> None:
     stage.works(stage.packets.impair("f1", [THERE], Impairment(loss=0.2)))
     stage.works(stage.packets.impair("f2", [THERE, BACK], Impairment(duplicate=0.3)))
     stage.works(stage.packets.impair("f3", [THERE], Impairment(clogged=True)))
-    now = stage.cluster.network.direction(*THERE).hindrance
+    now = stage.cluster.network.direction(*THERE).impairment
     assert (now.loss, now.duplicate) == pytest.approx((0.2, 0.3))
     assert stage.works(stage.packets.heal("f2"))["n1->n2"] == {"loss": 0.2, "clogged": True}
     assert stage.works(stage.packets.heal("f1"))["n1->n2"] == {"clogged": True}
@@ -170,7 +170,7 @@ def test_power_in_the_middle_of_work(stage: Stage) -> None:
 
 
 def test_untriggered_power_cut_is_ineffective(stage: Stage) -> None:
-    """A process that stands still does nothing more. When the power is restored it will not fail later."""
+    """A paused process has no effects, and restoring the power cancels the pending failure."""
     assert stage.power is not None
     machine = follower(stage.cluster)
     machine.pause()
@@ -188,7 +188,7 @@ def test_a_slow_disk(stage: Stage) -> None:
     assert machine.speed.sync_s == 0.5
     assert stage.fails(stage.disks.verify_healed()) == "n1's disk is not repaired"
     stage.works(stage.disks.repair(["n1"]))
-    assert machine.speed == machine.usual_speed
+    assert machine.speed == machine.normal_speed
     stage.works(stage.disks.verify_healed())
 
 
@@ -199,7 +199,7 @@ def test_disk_failure_stops_the_node_until_repair(stage: Stage, failure: DiskFai
     machine = lead(stage.cluster)
     stage.works(stage.disks.fail([machine.name], failure))
     assert stage.fails(stage.disks.verify_healed()) == f"{machine.name}'s disk is not repaired"
-    machine.give(lambda node, clocks: node.client_line(1, REQUEST, clocks))
+    machine.submit(lambda node, clocks: node.client_line(1, REQUEST, clocks))
     pass_time(stage.cluster, 1)
     assert not machine.runs
     stage.works(stage.disks.repair([machine.name]))
@@ -222,7 +222,7 @@ def test_a_disk_that_cannot_be_read_keeps_its_node_from_starting(stage: Stage) -
 def test_power_that_fails_in_the_middle_of_a_sync_leaves_a_part_of_it(stage: Stage) -> None:
     assert stage.power is not None
     machine = lead(stage.cluster)
-    machine.give(lambda node, clocks: node.client_line(1, REQUEST, clocks))
+    machine.submit(lambda node, clocks: node.client_line(1, REQUEST, clocks))
     stage.works(stage.power.cut([machine.name], torn=True))
     assert not machine.runs
     assert machine.disk.tears == 1
@@ -246,7 +246,7 @@ def test_a_flipped_bit_is_found_when_the_node_recovers(stage: Stage) -> None:
 
 
 def test_starting_from_a_corrupt_disk_is_recorded(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As one would whose recovery checks nothing: here the disk gives back what was written after all."""
+    """Imitates a recovery without checks, by making the disk return the original data."""
     assert stage.disks is not None
     sound = Disk.read(stage.cluster.machines["n1"].disk)
     monkeypatch.setattr(stage.cluster.machines["n1"].disk, "read", lambda: sound)

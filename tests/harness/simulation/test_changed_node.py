@@ -27,8 +27,7 @@ LAX = ("raft/quorum.py", "> len(voters) // 2 for voters", ">= len(voters) // 2 f
 
 
 def copied(name: str, *changes: tuple[str, str, str], absolute: bool = False) -> Path:
-    """The node's sources in a folder, with a change in each of some files. `absolute`: it imports itself by the name
-    that it has on nodes."""
+    """Copies the node's source and applies replacements. With `absolute`, it imports itself as `node_image`."""
     folder = Path(name)
     shutil.copytree(shipped_source(), folder, ignore=shutil.ignore_patterns("__pycache__"))
     for file, old, new in changes:

@@ -10,7 +10,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.simulation.cluster import SimulatedSystem
 from raftstorm.harness.world import Disconnected, Unreachable
 from raftstorm.harness.world.virtual import NS
-from tests.harness.simulation.small import connect, follower, lead, make, pass_time, run, started
+from tests.harness.simulation.clusters import connect, follower, lead, make, pass_time, run, started
 
 PING = json.dumps({"id": 1, "op": "write", "key": "k", "value": 7, "session": "s", "seq": 1, "opened": 0}).encode()
 
@@ -95,7 +95,7 @@ def test_a_paused_node_accepts_and_is_silent_until_it_is_resumed() -> None:
     assert run(cluster, wait()) < 0.01
 
 
-def test_a_client_that_is_gone_gets_nothing_and_disturbs_nobody() -> None:
+def test_disconnected_client_gets_no_response_and_affects_no_other() -> None:
     cluster = started()
     machine = lead(cluster)
 

@@ -6,7 +6,7 @@ from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.coverage import DOWN, Coverage, State, abstract
 from raftstorm.node_image.raft import Role
-from tests.harness.simulation.small import follower, lead, make, pass_time, started, until
+from tests.harness.simulation.clusters import follower, lead, make, pass_time, started, until
 
 LEADER = list(Role).index(Role.LEADER)
 
@@ -20,7 +20,7 @@ def leaders(states: set[State]) -> set[State]:
 
 
 def test_states_ignore_node_names() -> None:
-    """Which node leads differs from seed to seed."""
+    """The leader differs between seeds."""
     quiet = [started(5, seed=seed) for seed in range(1, 6)]
     for cluster in quiet:
         pass_time(cluster, 2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.harness.simulation.small import connect, lead, pass_time, run, started
+from tests.harness.simulation.clusters import connect, lead, pass_time, run, started
 
 
 @pytest.mark.parametrize("bug", [None, "deny-what-may-come"])

@@ -14,13 +14,13 @@ from raftstorm.harness.simulation.disk import SECTOR_BYTES, Disk, DiskError
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.systems.raft import RaftSystem
 from raftstorm.node_image.storage import Corrupt, recover
-from tests.harness.simulation.small import lead, pass_time, started
+from tests.harness.simulation.clusters import lead, pass_time, started
 
 SEEDS = range(200)
 
 
 def disk(seed: int, *, durable: bytes = b"", handed: bytes = b"", written: bytes = b"") -> Disk:
-    """With a file `log` that has these parts, one after the other."""
+    """Creates a disk whose file `log` consists of these parts."""
     made = Disk(Random(seed))
     if durable:
         made.write("log", durable)
@@ -34,7 +34,7 @@ def disk(seed: int, *, durable: bytes = b"", handed: bytes = b"", written: bytes
 
 
 def outcomes(crash: str, **parts: bytes) -> set[bytes | None]:
-    """What the file can be after it; None: gone."""
+    """Returns the possible contents of the file after the failure. None means that it is gone."""
     after: set[bytes | None] = set()
     for seed in SEEDS:
         crashed = disk(seed, **parts)
@@ -76,7 +76,7 @@ def test_power_failure_tears_flushed_data() -> None:
 
 
 def test_a_power_failure_loses_single_sectors() -> None:
-    """One behind a lost one may be there: a disk writes in any order."""
+    """A disk writes in any order, so a sector after a lost one may survive."""
     pages = b"".join(bytes([65 + number]) * SECTOR_BYTES for number in range(4))
     after = {data for data in outcomes("lose_power", handed=pages) if data is not None}
     assert any(data[:SECTOR_BYTES].count(0) == SECTOR_BYTES and data.count(b"D") for data in after)
@@ -196,7 +196,7 @@ def test_a_truncated_file_is_durable_as_it_is() -> None:
 
 
 def killed_with_a_log(cluster: SimulatedCluster) -> Machine:
-    """The leader's, after some writes."""
+    """Returns the leader's machine, killed after some writes."""
     machine = lead(cluster)
     for number in range(20):
         write(machine, number)
@@ -209,7 +209,6 @@ def killed_with_a_log(cluster: SimulatedCluster) -> Machine:
 @pytest.mark.parametrize("harm", Corruption)
 @pytest.mark.parametrize("seed", range(12))
 def test_recovery_refuses_corruption_until_repair(seed: int, harm: Corruption, stored: FileKind) -> None:
-    """A log of one segment, or of several."""
     segment_bytes = 200 if seed % 2 or harm is Corruption.TRUNCATION else 1 << 20
     machine = killed_with_a_log(started(3, seed=seed, snapshot_every_entries=12, segment_bytes=segment_bytes))
     sound = machine.disk.read()
@@ -233,7 +232,7 @@ def test_recovery_refuses_corruption_until_repair(seed: int, harm: Corruption, s
 
 def write(machine: object, number: int) -> None:
     request = {"id": number, "op": "write", "key": "k", "value": number, "session": "s", "seq": number + 1, "opened": 0}
-    machine.give(lambda node, clocks: node.client_line(1, request, clocks))  # type: ignore[attr-defined]
+    machine.submit(lambda node, clocks: node.client_line(1, request, clocks))  # type: ignore[attr-defined]
 
 
 def test_empty_disk_cannot_be_corrupted() -> None:

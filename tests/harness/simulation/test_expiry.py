@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.harness.simulation.small import lead, pass_time, started
+from tests.harness.simulation.clusters import lead, pass_time, started
 
 
 @pytest.mark.parametrize("bug", [None, "expiry-by-wall-clock"])
@@ -14,7 +14,7 @@ def test_the_wall_clock_is_set_forward(bug: str | None) -> None:
     cluster.safety.notice = lambda violations: found.append(violations.text)
     pass_time(cluster, 0.2)
     request = {"id": 1, "op": "acquire", "key": "l", "ttl_ms": 1000}
-    lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))
+    lead(cluster).submit(lambda node, clocks: node.client_line(1, request, clocks))
     pass_time(cluster, 0.5)
     lead(cluster).wall_shift_s = 60.0
     pass_time(cluster, 1.5)

@@ -17,12 +17,12 @@ PLAN = create_plan(Experiment(cluster="sim", seed=1, nodes=3, workload=("registe
 class HoldsVotes(InFlightMessages):
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         super().sent(number, sender, to, message)
-        if "Vote" in self.letter(number).words:
+        if "Vote" in self.get(number).words:
             self.hold(number)
 
 
 class Unseen(HoldsVotes):
-    """Nobody knows that something is held."""
+    """Hides the held messages from the liveness checks."""
 
     def interferes(self, sender: str, to: str) -> bool:
         return False

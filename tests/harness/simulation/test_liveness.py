@@ -10,7 +10,7 @@ from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.machine import DiskSpeed
-from tests.harness.simulation.small import follower, lead, make, pass_time, run, started
+from tests.harness.simulation.clusters import follower, lead, make, pass_time, run, started
 
 
 def membership(cluster: SimulatedCluster) -> Membership:
@@ -26,7 +26,7 @@ def watched(cluster: SimulatedCluster) -> list[str]:
 
 
 def isolate(cluster: SimulatedCluster) -> None:
-    """The leader, one way and the other."""
+    """Cuts the leader's links in the given directions."""
     name = lead(cluster).name
     others = [other for other in cluster.names if other != name]
     cluster.network.cut([link for other in others for link in (Link(name, other), Link(other, name))])
@@ -44,7 +44,7 @@ def test_a_leader_that_is_cut_off(bug: str | None) -> None:
 
 
 def test_leader_with_inbound_links_cut() -> None:
-    """What it says is heard, so nobody else is elected."""
+    """Its heartbeats still arrive, so no other leader is elected."""
     cluster = started(3, bug="lead-without-quorum")
     found = watched(cluster)
     name = lead(cluster).name
@@ -89,13 +89,13 @@ def test_a_paused_leader_cannot_step_down() -> None:
 
 
 def test_an_answer_that_comes_late_is_an_answer() -> None:
-    """A leader need not know that those who gave it are down since (found by seed 50012 of 60 s)."""
+    """A leader may not know yet that its voters have crashed."""
     cluster = started(3)
     found = watched(cluster)
     name, timeout_s = lead(cluster).name, lead(cluster).config.election_timeout_s
     others = [other for other in cluster.names if other != name]
     for other in others:
-        cluster.network.hinder(Link(other, name), Impairment(slow=0.8, slow_s=12 * timeout_s))
+        cluster.network.impair(Link(other, name), Impairment(slow=0.8, slow_s=12 * timeout_s))
     pass_time(cluster, 12 * timeout_s)
     for other in others:
         cluster.machines[other].kill()
@@ -107,15 +107,15 @@ def test_an_answer_that_comes_late_is_an_answer() -> None:
 
 
 @pytest.mark.parametrize("bug", [None, "equal-election-timeouts"])
-def test_somebody_is_elected_where_nothing_is_wrong(bug: str | None) -> None:
-    """Not every cluster of equals splits its votes for so long: it is enough that some do."""
+def test_healthy_cluster_elects_a_leader(bug: str | None) -> None:
+    """Equal timeouts split the vote for this long only in some runs."""
     found: list[str] = []
     for seed in range(60):
         if found:
             break
         cluster = make(5, seed=seed, bug=bug, election_timeout_s=0.15, heartbeat_interval_s=0.03)
         for machine in cluster.machines.values():
-            machine.speed = machine.usual_speed = DiskSpeed(0.01, 0.04)
+            machine.speed = machine.normal_speed = DiskSpeed(0.01, 0.04)
         cluster.world.spawn(
             LivenessMonitor(cluster, lambda rule, text, **details: found.append(text)).run(), name="watch"
         )
@@ -135,7 +135,7 @@ def test_no_election_is_required_without_a_majority() -> None:
 
 
 @pytest.mark.parametrize("bug", [None, "removed-node-campaigns"])
-def test_a_node_that_was_removed_deposes_nobody(bug: str | None) -> None:
+def test_removed_node_deposes_no_leader(bug: str | None) -> None:
     cluster = started(5, bug=bug)
     gone = follower(cluster).name
     assert run(cluster, membership(cluster).remove("f1", [gone])).effective
@@ -146,7 +146,7 @@ def test_a_node_that_was_removed_deposes_nobody(bug: str | None) -> None:
 
 
 def test_a_leader_that_hands_over_was_not_deposed() -> None:
-    """Neither by who takes over, nor by those who vote for that one."""
+    """Neither the target of a transfer nor its voters count as disruptive."""
     cluster = started(5)
     gone = follower(cluster).name
     assert run(cluster, membership(cluster).remove("f1", [gone])).effective
@@ -165,12 +165,12 @@ def test_a_leader_that_hands_over_was_not_deposed() -> None:
 
 
 def test_transfer_target_may_be_removed_concurrently() -> None:
-    """It stands for election because the leader wanted it to (found by seed 766788841 of 60 s)."""
+    """The node campaigns at the leader's request."""
     cluster = started(5, election_timeout_s=0.15, heartbeat_interval_s=0.03)
     found = watched(cluster)
     offered, world = membership(cluster), cluster.world
 
-    async def story() -> None:
+    async def scenario() -> None:
         for number in range(40):
             to = follower(cluster).name
             handing_over = world.spawn(offered.transfer(to), name="hand over")
@@ -179,7 +179,7 @@ def test_transfer_target_may_be_removed_concurrently() -> None:
             await handing_over
             await offered.restore("f1")
 
-    run(cluster, story())
+    run(cluster, scenario())
     assert len(cluster.safety.hand_overs) > 10
     assert found == []
 
@@ -192,7 +192,7 @@ def test_lagging_follower_gets_a_snapshot(bug: str | None) -> None:
     away.kill()
     request = {"id": 1, "op": "write", "key": "k", "value": 1}
     for _ in range(20):
-        lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))
+        lead(cluster).submit(lambda node, clocks: node.client_line(1, request, clocks))
         pass_time(cluster, 0.02)
     assert away.start()
     pass_time(cluster, 5)

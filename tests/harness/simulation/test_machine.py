@@ -1,4 +1,4 @@
-"""A machine's life: crashes between any two effects, pauses, clocks, and nodes that fail."""
+"""Crashes between any two effects, pauses, clocks, and node failures."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.world.virtual import NS
 from raftstorm.node_image.driver.effects import Effect
 from raftstorm.node_image.raft import Role
-from tests.harness.simulation.small import follower, lead, make, pass_time, started, until
+from tests.harness.simulation.clusters import follower, lead, make, pass_time, started, until
 
 
 def write(machine: Machine, number: int) -> None:
     request = {"id": number, "op": "write", "key": "k", "value": number, "session": "s", "seq": number, "opened": 0}
-    machine.give(lambda node, clocks: node.client_line(1, request, clocks))
+    machine.submit(lambda node, clocks: node.client_line(1, request, clocks))
 
 
 def effects_of_a_write() -> int:
-    """How many things the leader does from a write until it is answered, and a little longer."""
+    """Counts the leader's effects from a write until shortly after its response."""
     cluster = started()
     machine = lead(cluster)
     machine.crash_in = 1_000_000
@@ -33,7 +33,7 @@ def effects_of_a_write() -> int:
 
 
 def test_power_fails_between_any_two_effects() -> None:
-    """Whatever was done before it, the cluster goes on and the node comes back."""
+    """After a crash at any point, the cluster continues and the node recovers."""
     effects = effects_of_a_write()
     assert effects > 5
     for after in range(effects):
@@ -89,7 +89,7 @@ def test_a_paused_process_takes_nothing_until_it_is_resumed_and_then_all_in_orde
     machine.pause()
     seen: list[int] = []
     for number in range(3):
-        machine.give(lambda node, clocks, number=number: note(seen, number))
+        machine.submit(lambda node, clocks, number=number: note(seen, number))
     applied = machine.node.replica.applied
     write(lead(cluster), 1)
     pass_time(cluster, 2)
@@ -112,9 +112,9 @@ def test_queued_inputs_die_with_the_process() -> None:
     machine = follower(cluster)
     seen: list[int] = []
     machine.pause()
-    machine.give(lambda node, clocks: note(seen, 1))
+    machine.submit(lambda node, clocks: note(seen, 1))
     machine.kill()
-    machine.give(lambda node, clocks: note(seen, 2))
+    machine.submit(lambda node, clocks: note(seen, 2))
     assert machine.start()
     assert not machine.paused
     pass_time(cluster, 1)
@@ -177,7 +177,7 @@ def fails(*_: Any) -> list[Effect]:
 def test_a_node_that_fails_ends_with_critical_in_its_log() -> None:
     cluster = started()
     machine = lead(cluster)
-    machine.give(fails)
+    machine.submit(fails)
     assert not machine.runs
     said = machine.log[-1]
     assert "CRITICAL the node failed" in said
@@ -211,7 +211,7 @@ def test_a_disk_that_fails_ends_the_process_and_is_no_fault_of_the_node() -> Non
 
 @pytest.mark.parametrize(("damaged", "level"), [(True, "ERROR"), (False, "CRITICAL")])
 def test_a_disk_that_is_refused(damaged: bool, level: str) -> None:
-    """What nobody has damaged, the node must be able to read."""
+    """A node must be able to read an undamaged disk."""
     cluster = started()
     machine = lead(cluster)
     machine.kill()

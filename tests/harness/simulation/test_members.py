@@ -16,7 +16,7 @@ from raftstorm.harness.run.driver.final_states import collect_final_states, comp
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from tests.harness.exploring.helpers import experiment
-from tests.harness.simulation.small import follower, lead, run, started, until
+from tests.harness.simulation.clusters import follower, lead, run, started, until
 from tests.harness.simulation.test_changed_node import copied
 
 QUIET: dict[str, Any] = {"seed": 1, "time_limit": 1.0, "workload": "leases", "nemesis": "none"}
@@ -43,7 +43,7 @@ def after_a_snapshot(bug: str | None) -> Result:
     links = [link for other in others for link in (Link(behind.name, other), Link(other, behind.name))]
     cluster.network.cut(links)
     run(cluster, write(cluster, 40))
-    cluster.network.mend(links)
+    cluster.network.reconnect(links)
     states = run(cluster, collect_final_states(cluster.world, SimulatedSystem(cluster), cluster.nodes))
     assert cluster.safety.installed == 1
     return compare_states(states)

@@ -20,7 +20,7 @@ THERE, BACK = Link("a", "b"), Link("b", "a")
 
 
 class Pair:
-    """Nodes a and b; what arrives where, by number."""
+    """Connects the nodes a and b, and records the numbers of delivered messages."""
 
     def __init__(self, seed: int = 1) -> None:
         self.world = VirtualWorld(seed)
@@ -76,20 +76,20 @@ def test_cut_is_directed_and_drops_in_flight_messages() -> None:
     pair.wait(1)
     assert pair.arrived == [3]
     assert pair.network.dropped == {THERE: 2}
-    assert not pair.network.hears("a", "b")
-    assert pair.network.hears("b", "a")
+    assert not pair.network.is_open("a", "b")
+    assert pair.network.is_open("b", "a")
 
 
 def test_cuts_add_up() -> None:
     pair = Pair()
     pair.network.cut([THERE])
     pair.network.cut([THERE, BACK])
-    pair.network.mend([THERE, BACK])
+    pair.network.reconnect([THERE, BACK])
     pair.send(1)
     pair.send(2, link=BACK)
     pair.wait(1)
     assert pair.arrived == [2]
-    pair.network.mend([THERE])
+    pair.network.reconnect([THERE])
     pair.send(3)
     pair.wait(1)
     assert pair.arrived == [2, 3]
@@ -102,12 +102,12 @@ def test_clogged_link_delivers_later_in_order() -> None:
     pair.send(2, 3, 4)
     pair.wait(5)
     assert pair.arrived == [1]
-    assert pair.network.disturbed == [THERE]
+    assert pair.network.impaired_links == [THERE]
     pair.network.unclog(THERE)
     pair.send(5)
     pair.wait(1)
     assert pair.arrived == [1, 2, 3, 4, 5]
-    assert pair.network.disturbed == []
+    assert pair.network.impaired_links == []
 
 
 def test_links_are_freed_in_another_order_than_they_were_clogged() -> None:
@@ -139,7 +139,7 @@ def test_two_clogs_of_one_link_hold_until_both_are_lifted() -> None:
 @pytest.mark.parametrize(("loss", "least", "most"), [(1.0, 0, 0), (0.5, 400, 600), (0.0, 1000, 1000)])
 def test_loss(loss: float, least: int, most: int) -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Impairment(loss=loss))
+    pair.network.impair(THERE, Impairment(loss=loss))
     pair.send(*range(1000))
     pair.wait(10)
     assert least <= len(pair.arrived) <= most
@@ -149,7 +149,7 @@ def test_loss(loss: float, least: int, most: int) -> None:
 
 def test_duplication_is_directed() -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Impairment(duplicate=1.0))
+    pair.network.impair(THERE, Impairment(duplicate=1.0))
     pair.send(1, 2)
     pair.send(3, link=BACK)
     pair.wait(1)
@@ -158,7 +158,7 @@ def test_duplication_is_directed() -> None:
 
 def test_slow_messages_are_overtaken() -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Impairment(slow=0.3, slow_s=1.0))
+    pair.network.impair(THERE, Impairment(slow=0.3, slow_s=1.0))
     for number in range(200):
         pair.send(number)
         pair.wait(0.01)
@@ -169,11 +169,11 @@ def test_slow_messages_are_overtaken() -> None:
 
 def test_a_slow_link_delays_and_keeps_the_order() -> None:
     pair = Pair()
-    pair.network.hinder(THERE, Impairment(delay_s=0.199))
+    pair.network.impair(THERE, Impairment(delay_s=0.199))
     pair.send(1, 2, 3)
     pair.wait(0.09)
     assert pair.arrived == []
-    pair.network.hinder(THERE, NO_IMPAIRMENT)
+    pair.network.impair(THERE, NO_IMPAIRMENT)
     pair.send(4)  # behind them, as over one connection
     pair.wait(0.3)
     assert pair.arrived == [1, 2, 3, 4]

@@ -10,12 +10,12 @@ import pytest
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from tests.harness.simulation.small import follower, lead, make, pass_time, started
+from tests.harness.simulation.clusters import follower, lead, make, pass_time, started
 from tests.harness.simulation.test_liveness import watched
 
 
 def ask(cluster: SimulatedCluster, **request: object) -> None:
-    lead(cluster).give(lambda node, clocks: node.client_line(1, {"id": 1, **request}, clocks))
+    lead(cluster).submit(lambda node, clocks: node.client_line(1, {"id": 1, **request}, clocks))
 
 
 def links(cluster: SimulatedCluster, nodes: Iterable[str]) -> list[Link]:
@@ -53,7 +53,7 @@ def test_impaired_majority_may_stall() -> None:
     cluster = started(3)
     found = watched(cluster)
     for link in links(cluster, cluster.names):
-        cluster.network.hinder(link, Impairment(loss=0.99))
+        cluster.network.impair(link, Impairment(loss=0.99))
     pass_time(cluster, 10)
     assert found == []
 

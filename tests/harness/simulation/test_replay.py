@@ -1,5 +1,4 @@
-"""`raftstorm run --cluster sim`, `raftstorm schedule` and the schedule played again: the same faults at the same
-moments; and what a folder of a simulated run holds."""
+"""A schedule exported from a simulated run repeats its faults; the content of a simulated run's directory."""
 
 from __future__ import annotations
 
@@ -23,22 +22,22 @@ pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
 
 
 def run(name: str, *options: str) -> dict[str, Any]:
-    """Its run.json. Valid or not: of so few operations not every checker can say something."""
+    """Returns run.json. Any verdict is accepted, since so few operations can be inconclusive."""
     assert command("run", "--cluster", "sim", "--rate", "50", "--name", name, *options) in (0, 1, 2)
     return dict(find(RESULTS, name).run())
 
 
-class Struck(NamedTuple):
+class EffectiveFault(NamedTuple):
     kind: str
     targets: tuple[str, ...]
     details: dict[str, Any]
     at: int
-    """When it was in force, and its end was asked for (ns of the main phase)."""
+    """When it took effect, in nanoseconds of the main phase. `until` is when its end was requested."""
     until: int
 
 
-def strikes(name: str) -> list[Struck]:
-    """The faults that took effect, by when they were in force."""
+def effective_faults(name: str) -> list[EffectiveFault]:
+    """Returns the faults that took effect, in order."""
     folder = find(RESULTS, name)
     main_phase = next(phase for phase in folder.run()["phases"] if phase["name"] == "main")
     begun: dict[str, Event] = {}
@@ -53,19 +52,19 @@ def strikes(name: str) -> list[Struck]:
             ended.setdefault(event.fault, event.time)
     began = main_phase["begin"]
     return [
-        Struck(event.f, tuple(event.value["targets"]), details(event), event.time - began, ended[fault] - began)
+        EffectiveFault(event.f, tuple(event.value["targets"]), details(event), event.time - began, ended[fault] - began)
         for fault, event in begun.items()
     ]
 
 
 def details(event: Event) -> dict[str, Any]:
-    """What of it must be the same when it is played again."""
+    """Returns the details that a replay must preserve."""
     kind = plugins.load("fault", event.f)
     return dict(kind.details_of(event.value))
 
 
 @pytest.mark.parametrize("seed", ["1", "2", "3"])
-def test_faults_strike_at_the_same_times_and_targets(seed: str) -> None:
+def test_faults_recur_at_the_same_times_and_targets(seed: str) -> None:
     kinds = "partition,kill,pause,clock,packets,power,disk"
     options = ("--seed", seed, "--time-limit", "12")
     first = run("first", *options, "--nemesis", kinds, "--nemesis-interval", "1")
@@ -77,17 +76,15 @@ def test_faults_strike_at_the_same_times_and_targets(seed: str) -> None:
     second = find(RESULTS, "second").run()
     assert second["simulation"]["drawn"] == first["simulation"]["drawn"]
     assert second["phases"][0] == first["phases"][0]
-    one, other = strikes("first"), strikes("second")
+    one, other = effective_faults("first"), effective_faults("second")
     assert len(one) > 20
-    assert {strike.kind for strike in one} == set(kinds.split(","))
-    assert [strike[:3] for strike in other] == [strike[:3] for strike in one]
-    for strike, again in zip(one, other, strict=True):
-        # Power that fails after so many effects: clients do other things, so effects come at other times.
-        assert again.at == strike.at or (
-            DELAYED_DETAILS & strike.details.keys() and abs(again.at - strike.at) < 0.5 * NS
-        )
-        # What is kept going ends between two of its steps; and what was over at once lasts a nanosecond in a script.
-        assert abs(again.until - strike.until) <= max(1, strike.details.get("period_s", 0) * NS)
+    assert {fault.kind for fault in one} == set(kinds.split(","))
+    assert [fault[:3] for fault in other] == [fault[:3] for fault in one]
+    for fault, again in zip(one, other, strict=True):
+        # Clients behave differently in the replay, so a delayed power failure occurs at another time.
+        assert again.at == fault.at or (DELAYED_DETAILS & fault.details.keys() and abs(again.at - fault.at) < 0.5 * NS)
+        # A sustained fault ends between two of its steps, and an instantaneous one lasts a nanosecond in a script.
+        assert abs(again.until - fault.until) <= max(1, fault.details.get("period_s", 0) * NS)
     assert (find(RESULTS, "second").path / "schedule.toml").exists()
 
 
@@ -97,10 +94,10 @@ def test_same_seed_stores_the_same_files() -> None:
     assert first["simulation"]["digest"] == second["simulation"]["digest"]
     for file in ("history.jsonl", "status.jsonl", "messages.jsonl", "nodes/n1/trace.jsonl", "nodes/n3/node.log"):
         assert (RESULTS / "first" / file).read_bytes() == (RESULTS / "second" / file).read_bytes()
-    _tells_of_a_simulated_run(RESULTS / "first", first)
+    _assert_simulated_run(RESULTS / "first", first)
 
 
-def _tells_of_a_simulated_run(folder: Path, stored: dict[str, Any]) -> None:
+def _assert_simulated_run(folder: Path, stored: dict[str, Any]) -> None:
     assert stored["engine"] == "simulation"
     simulation = stored["simulation"]
     assert set(simulation) == {

@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from tests.harness.simulation.small import follower, lead, make, pass_time, started
+from tests.harness.simulation.clusters import follower, lead, make, pass_time, started
 
 
 def noticed(cluster: SimulatedCluster) -> list[str]:
@@ -26,10 +26,10 @@ def test_failed_candidate_reports_its_newer_term(bug: str | None) -> None:
     name, first = follower(cluster).name, lead(cluster).node.raft.term  # type: ignore[union-attr]
     unheard = [Link(name, other) for other in cluster.names if other != name]
     request = {"id": 1, "op": "transfer", "to": name}
-    lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))
+    lead(cluster).submit(lambda node, clocks: node.client_line(1, request, clocks))
     cluster.network.cut(unheard)
     pass_time(cluster, 0.1)
-    cluster.network.mend(unheard)
+    cluster.network.reconnect(unheard)
     pass_time(cluster, 3)
     assert (lead(cluster).node.raft.term == first) == (bug is not None)  # type: ignore[union-attr]
     assert len(found) == (bug is not None)
@@ -59,6 +59,6 @@ def test_node_that_hears_a_leader_may_ignore_candidates() -> None:
     for _ in range(5):
         cluster.network.cut(deaf)
         pass_time(cluster, 2)
-        cluster.network.mend(deaf)
+        cluster.network.reconnect(deaf)
         pass_time(cluster, 0.5)
     assert found == []

@@ -76,7 +76,7 @@ class Scene:
         self.rules.on_start(cast(Raft, raft), lease_s)
         return raft
 
-    def hear(self, raft: FakeRaft, sender: str, message: Message) -> None:
+    def receive(self, raft: FakeRaft, sender: str, message: Message) -> None:
         self.rules.on_receive(cast(Raft, raft), sender, summarize(message), Clocks(self.now, self.now))
 
     def ready(
@@ -112,14 +112,14 @@ class Scene:
     def elect(self, leader: FakeRaft, *voters: str) -> FakeRaft:
         """`voters` beside itself."""
         for name in voters:
-            self.hear(leader, name, VoteResponse(leader.term, True))
+            self.receive(leader, name, VoteResponse(leader.term, True))
         leader.vote, leader.role = leader.id, Role.LEADER
         self.append(leader, leader.term)
         return leader
 
     def follow(self, follower: FakeRaft, leader: str, message: Message, match: int, *entries: Entry) -> None:
         """The follower accepts it and stores these entries."""
-        self.hear(follower, leader, message)
+        self.receive(follower, leader, message)
         if entries:
             del follower.terms[entries[0].index - 1 :]
             follower.terms += [entry.term for entry in entries]
@@ -185,7 +185,7 @@ def test_a_voter_compares_the_logs(
     scene: Scene, terms: list[int], last_index: int, last_term: int, holds: bool
 ) -> None:
     voter = scene.start(FakeRaft("n1", terms=terms))
-    scene.hear(voter, "n2", RequestVote(2, last_index, last_term))
+    scene.receive(voter, "n2", RequestVote(2, last_index, last_term))
     voter.term, voter.vote = 2, "n2"
     scene.ready(voter)
     assert scene.violations == ([] if holds else ["voters-compare-logs"])
@@ -195,7 +195,7 @@ def test_a_vote_that_is_repeated_is_not_compared_again(scene: Scene) -> None:
     """The candidate may have been elected meanwhile, and have sent entries."""
     voter = scene.start(FakeRaft("n1"))
     for _ in range(2):
-        scene.hear(voter, "n2", RequestVote(2, 0, 0))
+        scene.receive(voter, "n2", RequestVote(2, 0, 0))
         voter.term, voter.vote = 2, "n2"
         scene.ready(voter)
         scene.append(voter, 2)
@@ -204,7 +204,7 @@ def test_a_vote_that_is_repeated_is_not_compared_again(scene: Scene) -> None:
 
 def test_a_vote_that_changes_within_a_term(scene: Scene) -> None:
     voter = scene.start(FakeRaft("n1", 2, "n2"))
-    scene.hear(voter, "n3", RequestVote(2, 0, 0))
+    scene.receive(voter, "n3", RequestVote(2, 0, 0))
     voter.vote = "n3"
     scene.ready(voter)
     assert scene.violations == ["one-vote-a-term"]
@@ -396,7 +396,7 @@ def test_a_log_that_has_the_snapshots_last_entry_keeps_what_follows(led: Scene, 
 def test_commit_by_counting_replicas(led: Scene, accepting: tuple[str, ...], index: int, violations: list[str]) -> None:
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in accepting:
-        led.hear(leader, name, AppendAccepted(4, 3))
+        led.receive(leader, name, AppendAccepted(4, 3))
     leader.commit = index
     led.ready(leader)
     assert led.violations == violations
@@ -406,7 +406,7 @@ def test_commit_by_counting_replicas(led: Scene, accepting: tuple[str, ...], ind
 def test_stale_acknowledgements_do_not_count(led: Scene, answer: AppendAccepted) -> None:
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
-        led.hear(leader, name, answer)
+        led.receive(leader, name, answer)
     leader.commit = 3
     led.ready(leader)
     assert led.violations == ["committed-by-a-quorum"]
@@ -416,7 +416,7 @@ def test_a_leader_counts_itself_when_its_own_entry_is_durable(led: Scene) -> Non
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     led.append(leader, 4, durable=False)
     for name in ("n2", "n3"):
-        led.hear(leader, name, AppendAccepted(4, 4))
+        led.receive(leader, name, AppendAccepted(4, 4))
     leader.commit = 4
     led.ready(leader, durable=False)
     assert led.violations == ["leaders-count-what-is-durable"]
@@ -427,7 +427,7 @@ def test_only_voters_count(scene: Scene, learners: frozenset[str]) -> None:
     configuration = Configuration(THREE.voters, frozenset(), learners)
     leader = scene.elect(scene.start(FakeRaft("n1", 4, configuration=configuration)), "n2", "n3")
     for name in ("n4", "n5"):
-        scene.hear(leader, name, AppendAccepted(4, 1))
+        scene.receive(leader, name, AppendAccepted(4, 1))
     leader.commit = 1
     scene.ready(leader)
     assert scene.violations == ["only-voters-count"]
@@ -436,7 +436,7 @@ def test_only_voters_count(scene: Scene, learners: frozenset[str]) -> None:
 
 def test_commit_may_use_the_previous_configuration(scene: Scene) -> None:
     leader = scene.elect(scene.start(FakeRaft("n1", 4, terms=[1], configuration=THREE)), "n2")
-    scene.hear(leader, "n2", AppendAccepted(4, 2))
+    scene.receive(leader, "n2", AppendAccepted(4, 2))
     leader.commit, leader.configuration = 2, FIVE
     scene.ready(leader)
     assert scene.violations == []
@@ -466,7 +466,7 @@ def test_changes_of_the_membership(
     leader.configuration = before
     scene.ready(leader, entry(2, 4, before))
     for name in FIVE.voters - {"n1"}:
-        scene.hear(leader, name, AppendAccepted(4, 2 if committed else 1))
+        scene.receive(leader, name, AppendAccepted(4, 2 if committed else 1))
     leader.commit = 2 if committed else 1
     scene.ready(leader)
     leader.terms.append(4)
@@ -532,13 +532,13 @@ def test_reads(led: Scene, index: int, responses: tuple[str, ...], violations: l
     """Answers that came before the read confirm nothing."""
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
-        led.hear(leader, name, HeartbeatResponse(4, 1))
+        led.receive(leader, name, HeartbeatResponse(4, 1))
     if asker == "n1":
         led.rules.on_read(cast(Raft, leader), 7)
     else:
-        led.hear(leader, asker, ReadIndexRequest(4, 7))
+        led.receive(leader, asker, ReadIndexRequest(4, 7))
     for name in responses:
-        led.hear(leader, name, HeartbeatResponse(4, 2))
+        led.receive(leader, name, HeartbeatResponse(4, 2))
     if asker == "n1":
         led.ready(leader, reads=[ReadState(7, index)])
     else:
@@ -550,7 +550,7 @@ def test_reads(led: Scene, index: int, responses: tuple[str, ...], violations: l
 def test_leases_end_in_time(led: Scene, now: float, wall: float, holds: bool) -> None:
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
-        led.hear(leader, name, HeartbeatResponse(4, 1))
+        led.receive(leader, name, HeartbeatResponse(4, 1))
     assert led.rules.lease_ends("n1") == 1.0
     led.rules.on_lease_read(cast(Raft, leader), 3, now, wall)
     assert led.violations == ([] if holds else ["leases-end-in-time"])
@@ -560,7 +560,7 @@ def test_leases_end_in_time(led: Scene, now: float, wall: float, holds: bool) ->
 def test_a_lease_ends_with_a_transfer(led: Scene) -> None:
     leader = cast(FakeRaft, led.rules._nodes["n1"].raft)
     for name in ("n2", "n3"):
-        led.hear(leader, name, HeartbeatResponse(4, 1))
+        led.receive(leader, name, HeartbeatResponse(4, 1))
     led.rules.on_send("n1", "n2", summarize(TimeoutNow(4)))
     led.rules.on_lease_read(cast(Raft, leader), 3, 0.1, 0.1)
     assert led.violations == ["leases-end-with-a-transfer"]
@@ -582,11 +582,11 @@ def test_a_voter_keeps_a_lease_that_it_has_confirmed_also_after_a_restart(
 ) -> None:
     """`round_`: 0 confirms nothing."""
     voter = scene.start(FakeRaft("n2", 4))
-    scene.hear(voter, "n1", Heartbeat(4, 0, round_))
+    scene.receive(voter, "n1", Heartbeat(4, 0, round_))
     scene.rules.on_send("n2", "n1", summarize(HeartbeatResponse(4, round_)))
     scene.start(voter)
     scene.now = now
-    scene.hear(voter, "n3", request_)
+    scene.receive(voter, "n3", request_)
     scene.ready(voter, messages=[("n3", answer or VoteResponse(5, True))])
     breaks = now < 1 and round_ and answer is not None and answer != VoteResponse(5, False)
     assert scene.violations == (["voters-keep-leases"] if breaks else [])

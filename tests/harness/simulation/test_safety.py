@@ -15,7 +15,7 @@ from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import Entry, Raft, Ready, Role
 from raftstorm.node_image.raft.messages import RequestPreVote, RequestVote, VoteResponse
 from raftstorm.node_image.raft.types import Configuration, EntryKind, Snapshot
-from tests.harness.simulation.small import lead, pass_time, run, started
+from tests.harness.simulation.clusters import lead, pass_time, run, started
 
 
 def entry(index: int, term: int, data: bytes = b"") -> Entry:
@@ -277,7 +277,7 @@ def test_violation_halts_the_run_without_crashing_the_node() -> None:
         cluster.safety.on_send("n9", "n2", VoteResponse(9, True))
         return []
 
-    cluster.world.call_later(lambda: machine.give(forge))
+    cluster.world.call_later(lambda: machine.submit(forge))
     with pytest.raises((Violation, Halted)):
         run(cluster, cluster.world.sleep(60))
     assert cluster.world.now() < 60_000_000_000

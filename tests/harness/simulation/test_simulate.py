@@ -1,4 +1,4 @@
-"""Whole runs in virtual time: valid ones, bugs that are found, liveness, and the same thing every time."""
+"""Whole runs in virtual time: valid runs, detected bugs, liveness and determinism."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.paths import ROOT
 
 FEW = {"cluster": "sim", "time-limit": 15.0, "rate": 60.0}
 SEEDS = range(5, 11)
-"""In which, together, every kind of fault strikes."""
+"""Together, these seeds inject every kind of fault."""
 
 
 @cache
@@ -37,13 +37,17 @@ def simulated(seed: int, bug: str | None = None) -> Simulated:
     return simulate(read_plan(FEW | {"seed": seed, "bug": bug}))
 
 
-def judged(outcome: Simulated) -> list[Result]:
+def check_results(outcome: Simulated) -> list[Result]:
     return judge_simulated(outcome, decode(b"".join(outcome.history)))
 
 
 def found(outcome: Simulated) -> dict[str, str]:
-    """By which checker, and its first finding."""
-    return {result.checker: result.anomalies[0].text for result in judged(outcome) if result.verdict is Verdict.INVALID}
+    """Maps each failing checker to its first finding."""
+    return {
+        result.checker: result.anomalies[0].text
+        for result in check_results(outcome)
+        if result.verdict is Verdict.INVALID
+    }
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -70,7 +74,7 @@ def test_a_node_without_a_bug_keeps_its_promises(seed: int) -> None:
 
 
 def test_these_runs_have_all_kinds_of_fault() -> None:
-    """One of them alone has only those that it drew."""
+    """A single run has only the kinds that its swarm chose."""
     wanted, struck = set(build_experiment(FEW).nemesis), set[str]()
     for seed in SEEDS:
         kinds = {
@@ -113,7 +117,7 @@ Refuses = Callable[[Machine, Any], bool]
 
 
 def refuse(monkeypatch: pytest.MonkeyPatch, effect: type, refuses: Refuses) -> None:
-    """Machines leave such effects undone where `refuses(machine, effect)`: a mistake of which nobody else knows."""
+    """Makes machines silently skip the effects that `refuses(machine, effect)` selects."""
     act = _EXECUTORS[effect.__name__]
 
     def picky(machine: Machine, node: Any, wanted: Any) -> None:
@@ -124,7 +128,7 @@ def refuse(monkeypatch: pytest.MonkeyPatch, effect: type, refuses: Refuses) -> N
 
 
 def liveness(seed: int = 3) -> list[str]:
-    """What is found in a run without faults."""
+    """Returns the findings of a run without faults."""
     outcome = simulate(read_plan(FEW | {"seed": seed, "time-limit": 2.0, "nemesis": "none"}))
     assert all(finding.kind == "liveness" for finding in outcome.findings)
     told = simulation_result({"findings": msgspec.to_builtins(outcome.findings), "steps": outcome.steps})
@@ -133,7 +137,7 @@ def liveness(seed: int = 3) -> list[str]:
     return [finding.text for finding in outcome.findings]
 
 
-def test_nobody_is_elected(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_leader_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     refuse(monkeypatch, Send, lambda machine, effect: True)
     soon, late = liveness()
     assert soon.startswith("nobody has been elected for ")
@@ -146,7 +150,7 @@ def test_a_node_that_does_not_catch_up(monkeypatch: pytest.MonkeyPatch) -> None:
     assert text == "not every node has caught up with what is committed, long after all faults ended"
 
 
-def test_final_reads_that_nobody_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unanswered_final_reads_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     refuse(monkeypatch, Reply, lambda machine, effect: "value" in effect.response)
     (text,) = liveness()
     assert text == "no final read was answered, with all faults lifted and a leader elected"
@@ -172,7 +176,7 @@ def test_a_workload_without_final_reads_is_not_blamed_for_it(workload: str) -> N
     assert simulate(read_plan(FEW | options)).findings == []
 
 
-# The same every time
+# Determinism
 
 DIGEST = """
 from raftstorm.harness.simulation.simulate import simulate
@@ -228,5 +232,5 @@ def test_determinism_across_python_versions(version: str) -> None:
 
 
 def test_other_options_are_another_run() -> None:
-    """The digest is of what happens, not of the seed."""
+    """The digest covers the run's behaviour, not its seed."""
     assert simulate(read_plan(FEW | {"time-limit": 10.0, "seed": 0, "rate": 61.0})).digest != own_digests()[0]

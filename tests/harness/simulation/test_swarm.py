@@ -18,7 +18,7 @@ SEEDS = range(300)
 
 
 def test_swarm_picks_subsets() -> None:
-    drawn = [swarm.some_kinds(Random(seed), KINDS) for seed in SEEDS]
+    drawn = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
     assert {len(kinds) for kinds in drawn} >= set(range(1, len(KINDS)))
     for name, kind in KINDS.items():
         having = [kinds[name] for kinds in drawn if name in kinds]
@@ -29,7 +29,7 @@ def test_swarm_picks_subsets() -> None:
 
 
 def test_half_of_the_runs_combine_triggers_with_few_other_faults() -> None:
-    drawn = [swarm.some_kinds(Random(seed), KINDS) for seed in SEEDS]
+    drawn = [swarm.choose_kinds(Random(seed), KINDS) for seed in SEEDS]
     assert 0.45 < sum("trigger" in kinds and len(kinds) <= 3 for kinds in drawn) / len(drawn) < 0.6
 
 
@@ -52,7 +52,7 @@ def test_a_kind_with_some_variants_is_the_kind_otherwise() -> None:
 
 
 def test_empty_fault_set() -> None:
-    assert swarm.some_kinds(Random(1), {}) == {}
+    assert swarm.choose_kinds(Random(1), {}) == {}
 
 
 def test_nodes_share_valid_settings() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.harness.simulation.small import follower, lead, pass_time, started
+from tests.harness.simulation.clusters import follower, lead, pass_time, started
 from tests.harness.simulation.test_liveness import watched
 
 
@@ -16,7 +16,7 @@ def test_a_transfer_to_a_node_that_is_down(bug: str | None) -> None:
     away.kill()
     request = {"id": 1, "op": "transfer", "to": away.name}
     for _ in range(8):  # one attempt after another, each of an election timeout
-        lead(cluster).give(lambda node, clocks: node.client_line(1, request, clocks))
+        lead(cluster).submit(lambda node, clocks: node.client_line(1, request, clocks))
         pass_time(cluster, 0.45)
     assert len(found) == (bug is not None)
     assert all(", has refused commands for " in text for text in found)

@@ -11,7 +11,7 @@ from typing import Any
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.machine import Feed, Machine, Oscillator
+from raftstorm.harness.simulation.machine import Machine, NodeInput, Oscillator
 from raftstorm.harness.simulation.network import DELAY_S, NO_IMPAIRMENT
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
@@ -29,7 +29,7 @@ class Cluster(SimulatedCluster):
     def __init__(self, seed: int, size: int, template: NodeConfig) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
-        self.hindrance = NO_IMPAIRMENT
+        self.impairment = NO_IMPAIRMENT
         self.cut: set[Link] = set()
         self._answers: dict[int, Answer] = {}
         self._connection = 0
@@ -46,11 +46,11 @@ class Cluster(SimulatedCluster):
     def links(self) -> list[Link]:
         return [Link(*pair) for pair in permutations(self.names, 2)]
 
-    def hinder(self, hindrance: Impairment) -> None:
+    def impair(self, impairment: Impairment) -> None:
         """All links, and clients."""
-        self.hindrance = hindrance
+        self.impairment = impairment
         for link in self.links:
-            self.network.hinder(link, hindrance)
+            self.network.impair(link, impairment)
 
     def cut_ways(self, ways: Iterable[Link]) -> set[Link]:
         """Those that were not cut before: what `mend_ways` is to be given."""
@@ -62,7 +62,7 @@ class Cluster(SimulatedCluster):
     def mend_ways(self, ways: Iterable[Link]) -> None:
         mended = set(ways) & self.cut
         self.cut -= mended
-        self.network.mend(sorted(mended))
+        self.network.reconnect(sorted(mended))
 
     def ask(self, name: str, request: dict[str, object], answer: Answer) -> int:
         """Send a client's request to a node on a connection of its own; the answer may never come. Returns the
@@ -70,18 +70,18 @@ class Cluster(SimulatedCluster):
         self._connection += 1
         connection = self._connection
         self._answers[connection] = answer
-        if self.rng.random() >= self.hindrance.loss:
-            feed: Feed = lambda node, clocks: node.client_line(connection, request, clocks)  # noqa: E731
-            self.scheduler.after(self._delay(), lambda: self.machines[name].give(feed))
+        if self.rng.random() >= self.impairment.loss:
+            feed: NodeInput = lambda node, clocks: node.client_line(connection, request, clocks)  # noqa: E731
+            self.scheduler.after(self._delay(), lambda: self.machines[name].submit(feed))
         return connection
 
     def reply(self, machine: Machine, connection: int, response: dict[str, Any]) -> None:
-        if self.rng.random() >= self.hindrance.loss:
+        if self.rng.random() >= self.impairment.loss:
             self.scheduler.after(self._delay(), lambda: self._answered(connection, response))
 
     def _delay(self) -> float:
-        if self.rng.random() < self.hindrance.slow:
-            return self.rng.random() * self.hindrance.slow_s
+        if self.rng.random() < self.impairment.slow:
+            return self.rng.random() * self.impairment.slow_s
         return DELAY_S * (0.5 + self.rng.random())
 
     def _answered(self, connection: int, response: dict[str, Any]) -> None:

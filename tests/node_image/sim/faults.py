@@ -8,7 +8,7 @@ from typing import Final
 
 from raftstorm.harness.node.capabilities import Link
 from raftstorm.harness.on_nodes.impairment import Impairment
-from raftstorm.harness.simulation.machine import SOUND, DiskSpeed, Machine
+from raftstorm.harness.simulation.machine import DEFAULT_DISK_SPEED, DiskSpeed, Machine
 from raftstorm.harness.simulation.network import NO_IMPAIRMENT
 from raftstorm.node_image.driver.node import Node
 from tests.node_image.sim.cluster import Cluster
@@ -44,9 +44,9 @@ class Faults:
     def stop(self) -> None:
         self.stopped = True
         self.cluster.mend_ways(self.cluster.cut)
-        self.cluster.hinder(NO_IMPAIRMENT)
+        self.cluster.impair(NO_IMPAIRMENT)
         for machine in self.cluster.machines.values():
-            machine.speed = SOUND
+            machine.speed = DEFAULT_DISK_SPEED
             machine.crash_in = None
             if machine.paused:
                 machine.resume()
@@ -123,13 +123,13 @@ class Faults:
         self._for_a_while(lambda: self.cluster.mend_ways(cut))
 
     def _foul_weather(self) -> None:
-        self.cluster.hinder(FOUL)
-        self._for_a_while(lambda: self.cluster.hinder(NO_IMPAIRMENT))
+        self.cluster.impair(FOUL)
+        self._for_a_while(lambda: self.cluster.impair(NO_IMPAIRMENT))
 
     def _slow_disk(self) -> None:
         machine = self._target()
         machine.speed = DiskSpeed(sync_s=0.05 + self.rng.random() * 0.3, replace_s=0.1 + self.rng.random())
-        self._for_a_while(lambda: setattr(machine, "speed", SOUND))
+        self._for_a_while(lambda: setattr(machine, "speed", DEFAULT_DISK_SPEED))
 
     def _pause(self) -> None:
         machine = self._target()

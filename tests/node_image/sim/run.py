@@ -26,7 +26,7 @@ CONFIG: Final = NodeConfig(
     snapshot_chunk_bytes=700,
     segment_bytes=3000,
 )
-PEACE_S: Final = 20.0
+QUIET_PERIOD_S: Final = 20.0
 """By then all must be well again; a second or two is usual."""
 
 
@@ -91,7 +91,7 @@ def _cluster(seed: int, bug: str | None, changes: bool) -> Cluster:
 def _let_all_vote(cluster: Cluster, operator: Operator) -> None:
     """Liveness: the changes that were begun come to an end, and another one can be made."""
     operator.let_all_vote()
-    cluster.scheduler.run_until(cluster.scheduler.now + PEACE_S, lambda: operator.all_vote)
+    cluster.scheduler.run_until(cluster.scheduler.now + QUIET_PERIOD_S, lambda: operator.all_vote)
     if not operator.all_vote:
         members = [(m.name, m.node.raft.role.value, m.node.raft.configuration) for m in cluster.running if m.node]
         raise Violation(f"liveness: the membership cannot be changed, nodes are {members}")
@@ -100,7 +100,7 @@ def _let_all_vote(cluster: Cluster, operator: Operator) -> None:
 def _make_peace(cluster: Cluster, crowd: Crowd) -> None:
     """Liveness: a leader, every client answered, every node up to the leader's last entry."""
     crowd.stopped = True
-    cluster.scheduler.run_until(cluster.scheduler.now + PEACE_S, lambda: not crowd.waiting and _settled(cluster))
+    cluster.scheduler.run_until(cluster.scheduler.now + QUIET_PERIOD_S, lambda: not crowd.waiting and _settled(cluster))
     if crowd.waiting or not _settled(cluster):
         states = [
             (m.name, m.node.raft.role.value, m.node.raft.term, m.node.replica.applied)

@@ -14,7 +14,7 @@ import pytest
 from raftstorm.harness.simulation.external.implementation import ExternalImplementation
 from raftstorm.harness.simulation.external.process import AdapterProcess
 from tests.command import command
-from tests.harness.simulation.small import follower, lead, pass_time, started
+from tests.harness.simulation.clusters import follower, lead, pass_time, started
 from tests.harness.simulation.test_progress import ask
 from tests.paths import ROOT
 

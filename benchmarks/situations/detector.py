@@ -11,23 +11,23 @@ from raftstorm.node_image.raft import Raft, Role
 from raftstorm.node_image.raft.messages import AppendEntries
 
 
-class Told(NamedTuple):
-    """A node after one of its steps."""
+class StepState(NamedTuple):
+    """A node's state after a step."""
 
     term: int
     role: Role
     commit: int
 
 
-class Around:
+class ClusterView:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self.cluster = cluster
         self.machines = cluster.machines
         self.rafts: dict[str, Raft] = {}
-        """The last process of each node, also after its end."""
+        """Each node's last process, even if it has exited."""
         self.started_s: dict[str, float] = {}
         self.recovered: dict[str, tuple[int, str | None]] = {}
-        """Term and vote with which each process began."""
+        """The term and vote that each process recovered."""
 
     def start(self, machine: Machine) -> Raft:
         assert machine.node is not None
@@ -49,57 +49,55 @@ class Around:
         assert leader._leadership is not None
         return self.now(leader) < leader._leadership.rounds._lease_until
 
-    def is_barred(self, raft: Raft) -> bool:
-        """Whether it has heard a leader so recently that it votes for nobody."""
+    def withholds_votes(self, raft: Raft) -> bool:
+        """Returns True if the node has heard a leader so recently that it refuses to vote."""
         return raft._state.votes_withheld_until > self.now(raft)
 
-    def could_answer(self, name: str, to: str) -> bool:
-        """Whether messages between the two get through, and both work."""
+    def can_exchange(self, name: str, to: str) -> bool:
+        """Returns True if both nodes are active and connected in both directions."""
         one, other, network = self.machines[name], self.machines[to], self.cluster.network
         works = one.node is not None and not one.paused and not other.paused
-        return works and network.hears(name, to) and network.hears(to, name)
+        return works and network.is_open(name, to) and network.is_open(to, name)
 
 
-Look = Callable[[str, Machine, Raft, Any], Iterable[str]]
+DeliveryHook = Callable[[str, Machine, Raft, Any], Iterable[str]]
 """Called with the sender, the receiving machine, its Raft and the message, before delivery."""
-LookBack = Callable[[Raft, Any], Iterable[str]]
+SendHook = Callable[[Raft, Any], Iterable[str]]
 """Called with the sender's Raft and the message when it is sent."""
 
 
-class Part:
+class Detector:
     """Detects the situations of one topic. Each method yields the ids of those that occur in an event."""
 
-    def __init__(self, around: Around) -> None:
-        self.around = around
-        self.looks: Mapping[type, Look] = {}
-        """By the type of message that arrives."""
-        self.looks_back: Mapping[type, LookBack] = {}
-        """By the type of message that is sent."""
+    def __init__(self, view: ClusterView) -> None:
+        self.view = view
+        self.delivery_hooks: Mapping[type, DeliveryHook] = {}
+        self.send_hooks: Mapping[type, SendHook] = {}
 
-    def starts(self, machine: Machine, raft: Raft) -> Iterable[str]:
+    def on_start(self, machine: Machine, raft: Raft) -> Iterable[str]:
         return ()
 
-    def ends(self, raft: Raft, last: Told) -> Iterable[str]:
+    def on_exit(self, raft: Raft, last: StepState) -> Iterable[str]:
         """Called after the node's process has exited."""
         return ()
 
-    def changes(self, raft: Raft, last: Told) -> Iterable[str]:
+    def on_change(self, raft: Raft, last: StepState) -> Iterable[str]:
         """Called after the node's term, role or commit index has changed."""
         return ()
 
-    def is_asked(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterable[str]:
+    def on_request(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterable[str]:
         """Called before the node handles a client request."""
         return ()
 
 
-def follows(raft: Raft, message: AppendEntries) -> bool:
-    """Whether the node takes the entries: its log has the one before them."""
+def accepts_append(raft: Raft, message: AppendEntries) -> bool:
+    """Returns True if the append passes the node's consistency check."""
     previous = message.previous_index
     return message.term >= raft.term and (previous <= raft.commit or raft.term_at(previous) == message.previous_term)
 
 
-def cut_by(raft: Raft, message: AppendEntries) -> int | None:
-    """The first entry of its log that the message replaces."""
-    if not follows(raft, message):
+def first_overwritten_index(raft: Raft, message: AppendEntries) -> int | None:
+    """Returns the index of the first local entry that the append overwrites."""
+    if not accepts_append(raft, message):
         return None
     return next((entry.index for entry in message.entries if raft.term_at(entry.index) not in (None, entry.term)), None)

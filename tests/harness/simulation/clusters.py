@@ -12,7 +12,7 @@ from raftstorm.harness.simulation.observer import Observer
 from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 
-MOST_S = 10.0
+TIMEOUT_S = 10.0
 
 
 def make(
@@ -24,7 +24,7 @@ def make(
     implementation: Implementation | None = None,
     **options: Any,
 ) -> SimulatedCluster:
-    """Nodes n1, n2, ... that are not started yet. `options`: of NodeConfig."""
+    """Creates a cluster without starting it. `options` are NodeConfig fields."""
     names = [f"n{number}" for number in range(1, count + 1)]
     options = {"election_timeout_s": 0.3, "heartbeat_interval_s": 0.06, **options}
     configs = {name: NodeConfig(node=name, peers=frozenset(names), **options) for name in names}
@@ -34,16 +34,16 @@ def make(
 
 
 def started(count: int = 3, **options: Any) -> SimulatedCluster:
-    """One with a leader."""
+    """Starts a cluster and waits for a leader."""
     cluster = make(count, **options)
     cluster.start()
     until(cluster, lambda: cluster.leader is not None)
     return cluster
 
 
-def until(cluster: SimulatedCluster, holds: Callable[[], bool]) -> None:
-    cluster.world.run_until(cluster.world.now() + int(MOST_S * NS), holds)
-    assert holds(), "it has not come about"
+def until(cluster: SimulatedCluster, condition: Callable[[], bool]) -> None:
+    cluster.world.run_until(cluster.world.now() + int(TIMEOUT_S * NS), condition)
+    assert condition(), "it has not come about"
 
 
 def pass_time(cluster: SimulatedCluster, seconds: float) -> None:
@@ -65,7 +65,7 @@ def run(cluster: SimulatedCluster, coroutine: Coroutine[Any, Any, Any]) -> Any:
 
 
 async def connect(cluster: SimulatedCluster, machine: Machine) -> VirtualConnection:
-    """To its client port; the hello has been read."""
+    """Connects to a machine's client port and reads the greeting."""
     connection = await cluster.world.connect(machine.name, 8000, timeout_s=1.0)
     assert b"raftstorm" in await connection.receive()
     return connection

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from benchmarks.situations.around import Around, Part, Told, cut_by
+from benchmarks.situations.detector import ClusterView, Detector, StepState, first_overwritten_index
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.node_image.raft import Configuration, Raft, Role
 from raftstorm.node_image.raft.campaign import Campaign
@@ -18,13 +18,13 @@ from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, Install
 from raftstorm.node_image.raft.quorum import agreed_index, has_quorum
 
 
-class _Stood(NamedTuple):
+class _Candidacy(NamedTuple):
     campaign: Campaign
     configuration: Configuration
 
 
-class _Led(NamedTuple):
-    """A leader when it last sent entries."""
+class _LeaderState(NamedTuple):
+    """A leader's state when it last sent entries."""
 
     leadership: Leadership
     configuration: Configuration
@@ -33,110 +33,110 @@ class _Led(NamedTuple):
     last_index: int
 
 
-class Members(Part):
-    def __init__(self, around: Around) -> None:
-        super().__init__(around)
-        self._stood: dict[str, _Stood] = {}
-        self._led: dict[str, _Led] = {}
+class MembershipDetector(Detector):
+    def __init__(self, view: ClusterView) -> None:
+        super().__init__(view)
+        self._candidacies: dict[str, _Candidacy] = {}
+        self._led: dict[str, _LeaderState] = {}
         self._awaited: dict[str, tuple[Leadership, Configuration]] = {}
-        """By leader: the members that it wants once the new ones have caught up."""
+        """Each leader's target configuration while new voters catch up."""
         self._snapshots: dict[str, int] = {}
-        """The index of each node's latest."""
-        self.looks = {AppendEntries: self._append, InstallSnapshot: self._snapshot}
-        self.looks_back = {
-            RequestPreVote: self._stands,
-            RequestVote: self._stands,
+        """The index of each node's latest snapshot."""
+        self.delivery_hooks = {AppendEntries: self._append, InstallSnapshot: self._snapshot}
+        self.send_hooks = {
+            RequestPreVote: self._on_campaign,
+            RequestVote: self._on_campaign,
             AppendEntries: self._leads,
             Heartbeat: self._waits_for_new_voters,
         }
 
-    def starts(self, machine: Machine, raft: Raft) -> Iterator[str]:
+    def on_start(self, machine: Machine, raft: Raft) -> Iterator[str]:
         assert machine.node is not None
         self._snapshots[raft.id] = machine.node._snapshot_index
         (_, stored), *_ = raft._state.configurations._history
         if stored != raft.configuration:
             yield "configuration-restart"
 
-    def ends(self, raft: Raft, last: Told) -> Iterator[str]:
-        yield from self._gives_up(raft)
-        yield from self._goes(raft, last.commit)
+    def on_exit(self, raft: Raft, last: StepState) -> Iterator[str]:
+        yield from self._on_lost_election(raft)
+        yield from self._on_lost_leadership(raft, last.commit)
 
-    def changes(self, raft: Raft, last: Told) -> Iterator[str]:
+    def on_change(self, raft: Raft, last: StepState) -> Iterator[str]:
         yield from self._makes_snapshot(raft)
         if last[:2] == (raft.term, raft.role):
             return
         if raft.role is Role.LEADER:
-            self._stood.pop(raft.id, None)
+            self._candidacies.pop(raft.id, None)
             if raft.is_changing:
                 yield "joint-leader"
         elif raft.role is Role.FOLLOWER:
-            yield from self._gives_up(raft)
+            yield from self._on_lost_election(raft)
         elif not raft._state.is_voter:
             yield "removed-needed"
         if last.role is Role.LEADER:
-            yield from self._goes(raft, last.commit)
+            yield from self._on_lost_leadership(raft, last.commit)
             if last.term == raft.term and not raft._state.is_voter:
                 yield "removed-leader"
 
     # Majorities
 
-    def _stands(self, raft: Raft, message: RequestPreVote | RequestVote) -> Iterator[str]:
-        known = self._stood.get(raft.id)
+    def _on_campaign(self, raft: Raft, message: RequestPreVote | RequestVote) -> Iterator[str]:
+        known = self._candidacies.get(raft.id)
         if raft._campaign is not None and (known is None or known.campaign is not raft._campaign):
-            yield from self._gives_up(raft)
-            self._stood[raft.id] = _Stood(raft._campaign, raft.configuration)
+            yield from self._on_lost_election(raft)
+            self._candidacies[raft.id] = _Candidacy(raft._campaign, raft.configuration)
 
     def _leads(self, raft: Raft, message: AppendEntries) -> Iterable[str]:
         if raft._leadership is not None:
             changed_at = raft._state.configurations.index
-            self._led[raft.id] = _Led(raft._leadership, raft.configuration, changed_at, raft.last_index)
+            self._led[raft.id] = _LeaderState(raft._leadership, raft.configuration, changed_at, raft.last_index)
         return ()
 
-    def _gives_up(self, raft: Raft) -> Iterator[str]:
-        """A candidate that has not won, or has won only a pre-vote."""
-        if (stood := self._stood.pop(raft.id, None)) is None:
+    def _on_lost_election(self, raft: Raft) -> Iterator[str]:
+        """Called for a candidate that has lost, or has won only a pre-vote."""
+        if (candidacy := self._candidacies.pop(raft.id, None)) is None:
             return
-        granted = {voter for voter, grants in stood.campaign._votes.items() if grants}
-        if has_quorum(stood.configuration, granted):
+        granted = {voter for voter, grants in candidacy.campaign._votes.items() if grants}
+        if has_quorum(candidacy.configuration, granted):
             return
-        for rule, others, wrong in self._misread(stood.configuration):
+        for rule, others, wrong in self._miscounted_configurations(candidacy.configuration):
             if has_quorum(wrong, granted | {name for name in others if self._would_vote(name, raft)}):
                 yield "joint-elected" if rule == "joint" else rule
 
     def _would_vote(self, name: str, candidate: Raft) -> bool:
-        if name == candidate.id or not self.around.could_answer(name, candidate.id):
+        if name == candidate.id or not self.view.can_exchange(name, candidate.id):
             return name == candidate.id
-        raft, log = self.around.rafts[name], candidate._state.log
-        return not self.around.is_barred(raft) and raft._state.log.is_up_to_date(log.last_index, log.last_term)
+        raft, log = self.view.rafts[name], candidate._state.log
+        return not self.view.withholds_votes(raft) and raft._state.log.is_up_to_date(log.last_index, log.last_term)
 
-    def _goes(self, raft: Raft, commit: int) -> Iterator[str]:
+    def _on_lost_leadership(self, raft: Raft, commit: int) -> Iterator[str]:
         """Called when a leader with this commit index loses its leadership."""
         if (led := self._led.pop(raft.id, None)) is None:
             return
         if led.configuration.is_joint and led.changed_at > commit:
             yield "joint-first"
         matches = led.leadership.replication._matches
-        for rule, others, wrong in self._misread(led.configuration):
+        for rule, others, wrong in self._miscounted_configurations(led.configuration):
             removed = others - led.configuration.learners - {raft.id}
-            holding = {name: led.last_index for name in removed if self.around.could_answer(name, raft.id)}
+            holding = {name: led.last_index for name in removed if self.view.can_exchange(name, raft.id)}
             index = agreed_index(wrong, {**matches, **holding})
             if index > commit and index >= led.leadership._noop_index:
                 yield "joint-committed" if rule == "joint" else rule
 
-    def _misread(self, right: Configuration) -> Iterator[tuple[str, frozenset[str], Configuration]]:
-        """Wrong ways to count: the rule that each breaks, who counts in addition, and the voters that decide."""
+    def _miscounted_configurations(self, right: Configuration) -> Iterator[tuple[str, frozenset[str], Configuration]]:
+        """Yields wrong ways to count a quorum: the situation, the extra nodes counted, and the configuration."""
         nobody = frozenset[str]()
         if right.is_joint:
             for voters in (right.voters, right.outgoing, right.voters | right.outgoing):
                 yield "joint", nobody, Configuration(voters)
         if right.learners:
             yield "learners", right.learners, Configuration(right.voters | right.learners, right.outgoing)
-        if removed := frozenset(self.around.machines) - right.members:
+        if removed := frozenset(self.view.machines) - right.members:
             yield "removed", removed, Configuration(right.voters | removed, right.outgoing)
 
     # Changes
 
-    def is_asked(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterator[str]:
+    def on_request(self, machine: Machine, raft: Raft, request: Mapping[str, Any]) -> Iterator[str]:
         if request.get("op") != "reconfigure" or raft._leadership is None:
             return
         if raft.is_changing or raft._leadership.membership._target is not None:
@@ -160,7 +160,7 @@ class Members(Part):
     # The configuration in force
 
     def _append(self, sender: str, machine: Machine, raft: Raft, message: AppendEntries) -> Iterator[str]:
-        cut = cut_by(raft, message)
+        cut = first_overwritten_index(raft, message)
         if cut is not None and cut <= raft._state.configurations.index:
             yield "configuration-cut"
 
@@ -171,7 +171,7 @@ class Members(Part):
             yield "configuration-snapshot"
 
     def _makes_snapshot(self, raft: Raft) -> Iterator[str]:
-        node = self.around.machines[raft.id].node
+        node = self.view.machines[raft.id].node
         if node is not None and node._snapshot_index != self._snapshots[raft.id]:
             self._snapshots[raft.id] = node._snapshot_index
             if raft._state.configurations.index > node._snapshot_index:
