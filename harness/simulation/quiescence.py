@@ -22,16 +22,22 @@ async def wait_for_rest(cluster: SimulatedCluster) -> Problem | None:
     """Waits until the cluster is at rest. At the deadline, returns something that is still in progress."""
     world, sent = cluster.world, cluster.safety.sent
     deadline = world.now() + int(DEADLINE_S * NS)
+
+    def first(problems: Iterator[Problem]) -> Problem | None:
+        return next((each for each in problems if each.rule not in cluster.safety.not_applicable), None)
+
     while True:
         before = sent.copy()
         await world.sleep(POLL_INTERVAL_S)
-        problems = [*_unfinished_work(cluster), *_node_leftovers(cluster)]
-        problems += [
+        unfinished = first(_unfinished_work(cluster))
+        traffic = first(
             Problem("idle-clusters-are-quiet", sender, f"{sender} keeps sending {kind} messages")
             for sender, kind in sent - before
             if not kind.startswith("heartbeat")
-        ]
-        problem = next((each for each in problems if each.rule not in cluster.safety.not_applicable), None)
+        )
+        if (unfinished or traffic) and world.now() <= deadline:
+            continue  # looking for leftovers is slow, because it reads every disk
+        problem = unfinished or first(_node_leftovers(cluster)) or traffic
         if problem is None or world.now() > deadline:
             return problem and problem._replace(what=f"after {DEADLINE_S:g} s without faults or load, {problem.what}")
 

@@ -16,8 +16,7 @@ from __future__ import annotations
 
 import struct
 import zlib
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 SECTOR_BYTES: Final = 512
 """The unit in which disks lose writes: a sector is written completely, or not at all."""
@@ -31,8 +30,7 @@ _ZEROS: Final = bytes(SECTOR_BYTES)
 MAX_PAYLOAD_BYTES: Final = 1 << 30
 
 
-@dataclass(frozen=True, slots=True)
-class Record:
+class Record(NamedTuple):
     offset: int
     end: int
     type: int
