@@ -15,6 +15,7 @@ from raftstorm.results.report.untrusted_values import mappings, plain
 _VIOLATION_TITLES: Final = {
     "safety": "Safety violation",
     "liveness": "Liveness violation",
+    "quiescence": "Quiescence violation",
     "promise": "Invariant violation",
 }
 

@@ -205,7 +205,9 @@ def test_plug_ins_for_the_old_names(python: Path, tmp_path: Path) -> None:
     points = "[raftstorm.workloads]\nmine = old_plug_in:WORKLOAD\n[raftstorm.faults]\nhalt = old_fault:FAULT\n"
     (about / "entry_points.txt").write_text(points)
     command = [python.parent / "raftstorm", "run", "--cluster", "sim", "--workload", "mine", "--time-limit", "5"]
-    output = output_of([*command, "--nemesis", "halt", "--nemesis-interval", "1", *SMALL, "--name", "old"], tmp_path)
+    output = output_of(
+        [*command, "--nemesis", "halt", "--nemesis-interval", "1", *SMALL, "--name", "old", "--verbose"], tmp_path
+    )
     assert "my-counters: " in output
     history = (tmp_path / "results" / "runs" / "old" / "history.jsonl").read_text()
     assert '"action":"end","kind":"halt"' in history

@@ -218,7 +218,7 @@ def _base_image_source(client: docker.DockerClient) -> str | None:
         return f"on {PREFERRED} from its registry"
     with suppress(CannotRun):
         check_machine()
-        return "on a Debian bootstrapped from packages, since no registry answers"
+        return "on a Debian bootstrapped from packages, since no registry is reachable"
     return None
 
 

@@ -113,7 +113,7 @@ from raftstorm.harness.run.config.plan import Plan
 @click.option(
     "--unattended",
     type=float,
-    help="Seconds after which a steered run ends if nobody is connected to it.  [default: 600]",
+    help="Seconds after which a steered run ends if no client is connected.  [default: 600]",
 )
 @click.option("--opens", hidden=True, help="sim, steered: the folder of a stored run.")
 @verbose_option

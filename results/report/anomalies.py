@@ -136,9 +136,9 @@ def describe_anomalies(data: RunData, scene: Scene, causes: Sequence[Cause] = ()
     return [_describe(position + 1, anomaly, context, position in drawn) for position, anomaly in enumerate(listed)]
 
 
-def group_by_cause(contradictions: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
+def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
     """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
-    groups, remaining = [], dict(enumerate(contradictions))
+    groups, remaining = [], dict(enumerate(views))
     for cause in causes:
         members = [remaining.pop(position) for position in cause.anomalies if cause.rule and position in remaining]
         groups += [Group(members[0], members[1:], cause)] if members else []

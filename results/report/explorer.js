@@ -4,7 +4,7 @@ const Explorer = (() => {
   const { element, seconds, duration } = Raftstorm, $ = (id) => document.getElementById(id);
   const data = Raftstorm.read("history-data"), H = RunHistory(data), axis = TimeAxis(0, Math.max(data.end, 1) * 1.01);
   const PAGE = 50, NODE_TONES = ["write", "read", "kind-0", "cas", "kind-3", "kind-2", "kind-4", "kind-6"];
-  let matches = null, place = -1, chosen = [];
+  let matches = null, matchIndex = -1, chosen = [];
 
   const faults = data.faults.map((fault) => ({
     ...fault, tone: `kind-${fault.colour}`, names: [fault.name, fault.brief, `${fault.id} ${fault.kind}`, fault.id],
@@ -77,7 +77,7 @@ const Explorer = (() => {
 
   function search() {
     const fits = H.matcher($("search").value.trim());
-    matches = fits ? [] : null; place = -1;
+    matches = fits ? [] : null; matchIndex = -1;
     const flags = fits && new Uint8Array(H.count);
     if (fits) for (let i = 0; i < H.count; i++) if (fits(i)) { matches.push(i); flags[i] = 1; }
     operations.match(flags);
@@ -88,7 +88,7 @@ const Explorer = (() => {
 
   function report() {
     const total = matches?.length.toLocaleString("en");
-    $("matches").textContent = !matches ? "" : place < 0 ? `${total} found` : `${(place + 1).toLocaleString("en")} of ${total}`;
+    $("matches").textContent = !matches ? "" : matchIndex < 0 ? `${total} found` : `${(matchIndex + 1).toLocaleString("en")} of ${total}`;
     table();
   }
 
@@ -97,8 +97,8 @@ const Explorer = (() => {
   function step(by) {
     const list = matches ?? H.anomalous;
     if (!list.length) return;
-    place = place < 0 ? (by > 0 ? 0 : list.length - 1) : (place + by + list.length) % list.length;
-    goTo(list[place]);
+    matchIndex = matchIndex < 0 ? (by > 0 ? 0 : list.length - 1) : (matchIndex + by + list.length) % list.length;
+    goTo(list[matchIndex]);
     scrollToChosen();
     if (matches) report();
   }
@@ -112,10 +112,10 @@ const Explorer = (() => {
 
   function table() {
     if (!$("match-details").open) return;
-    const list = matches ?? [], first = Math.max(0, Math.floor(Math.max(place, 0) / PAGE) * PAGE), shown = list.slice(first, first + PAGE);
+    const list = matches ?? [], first = Math.max(0, Math.floor(Math.max(matchIndex, 0) / PAGE) * PAGE), shown = list.slice(first, first + PAGE);
     const head = ["", "operation", "key", "process", "node", "invoked", "took", "outcome", "error"].map((name) => element("th", { textContent: name, scope: "col" }));
     const body = shown.map((i, k) => {
-      const button = element("button", { type: "button", textContent: "show", ariaLabel: `Show event ${H.index[i]}`, onclick: () => { place = first + k; goTo(i); report(); } });
+      const button = element("button", { type: "button", textContent: "show", ariaLabel: `Show event ${H.index[i]}`, onclick: () => { matchIndex = first + k; goTo(i); report(); } });
       const cells = [H.label(i), H.word("key", i), data.process[i], H.word("node", i), seconds(H.call[i]), H.took[i] < 0 ? "" : duration(H.took[i]), data.outcomes[H.outcome[i]], H.word("error", i)];
       return element("tr", {}, element("td", {}, button), ...cells.map((cell) => element("td", { textContent: `${cell}` })));
     });
@@ -150,7 +150,7 @@ const Explorer = (() => {
     if (event.key !== "Enter") return;
     event.preventDefault();
     clearTimeout(typing);
-    if (place < 0) search();
+    if (matchIndex < 0) search();
     step(event.shiftKey ? -1 : 1);
   });
   $("next").addEventListener("click", () => step(1));

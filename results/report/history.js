@@ -64,7 +64,7 @@ function RunHistory(data) {
   }
 
   // Returns the operations that completed in an interval, or null if there are more than `most`.
-  function answered({ from, to }, most) {
+  function completedIn({ from, to }, most) {
     const found = [];
     for (let i = 0; i < count; i++) {
       if (end[i] < from || end[i] > to || took[i] < 0) continue;
@@ -217,7 +217,7 @@ function RunHistory(data) {
   }
 
   return {
-    data, count, call, end, took, outcome, index, decades, TONES, tone: (i) => TONES[kinds[i]], measured, answered,
+    data, count, call, end, took, outcome, index, decades, TONES, tone: (i) => TONES[kinds[i]], measured, completedIn,
     between: (from, to) => below(call, to) - below(call, from), rowsBy, matcher, label, describe, tooltip, word, anomalous, isAnomalous,
     // Finds an operation by the event index of its invocation or completion. Returns -1 if there is none.
     byIndex(wanted) {

@@ -154,11 +154,11 @@ const MessageDiagram = (() => {
     const many = visible.length > MANY ? " many" : "", size = visible.length > MANY ? 5 : 8, paths = new Map();
     const put = (className, d) => paths.set(className, (paths.get(className) || "") + d);
     for (const i of visible) {
-      const place = ends(i), dim = isMatch && !isMatch[i] ? " dimmed" : "", lost = data.fate[i] !== DELIVERED;
-      put(`arrow m-${colourOf(i)}${lost ? " lost" : ""}${many}${dim}`, line(place));
-      if (data.fate[i] === LOST) put(`cross${dim}`, cross(place, visible.length > VERY_MANY ? 2 : 4));
-      else if (!lost) put(`head m-${colourOf(i)}${many}${dim}`, head(place, size));
-      if (isMatch && isMatch[i] && visible.length <= MANY) put("matching", line(place));
+      const arrow = ends(i), dim = isMatch && !isMatch[i] ? " dimmed" : "", lost = data.fate[i] !== DELIVERED;
+      put(`arrow m-${colourOf(i)}${lost ? " lost" : ""}${many}${dim}`, line(arrow));
+      if (data.fate[i] === LOST) put(`cross${dim}`, cross(arrow, visible.length > VERY_MANY ? 2 : 4));
+      else if (!lost) put(`head m-${colourOf(i)}${many}${dim}`, head(arrow, size));
+      if (isMatch && isMatch[i] && visible.length <= MANY) put("matching", line(arrow));
     }
     const order = (name) => name.startsWith("matching") ? 0 : name.includes("dimmed") ? 1 : 2;
     const sortedPaths = [...paths].sort((a, b) => order(a[0]) - order(b[0]));
@@ -187,9 +187,9 @@ const MessageDiagram = (() => {
   function drawLit() {
     for (const i of new Set([chosen, lit])) {
       if (i < 0 || !visible.includes(i)) continue;
-      const place = ends(i);
-      add("path", { class: "lit", d: line(place) });
-      if (data.fate[i] === DELIVERED) add("path", { class: "lit-head", d: head(place, 10) });
+      const arrow = ends(i);
+      add("path", { class: "lit", d: line(arrow) });
+      if (data.fate[i] === DELIVERED) add("path", { class: "lit-head", d: head(arrow, 10) });
     }
   }
 

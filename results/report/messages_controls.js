@@ -5,7 +5,7 @@
   const D = MessageDiagram, { svg, overview, view, data } = D, { at, drag, element, lines } = Raftstorm;
   const $ = (id) => document.getElementById(`message-${id}`), tooltip = $("tooltip");
   const MOST_ROWS = 200;
-  let matches = [], place = -1;
+  let matches = [], matchIndex = -1;
 
   drag(svg,
     (px, py) => ({ px, py, from: view.from, to: view.to, moved: false }),
@@ -81,7 +81,7 @@
 
   function search() {
     const wanted = $("search").value.trim();
-    matches = []; place = -1;
+    matches = []; matchIndex = -1;
     const flags = wanted ? new Uint8Array(D.count) : null, fits = wanted && matcher(wanted);
     if (wanted) for (let i = 0; i < D.count; i++) if (fits(i)) { matches.push(i); flags[i] = 1; }
     D.setMatches(flags);
@@ -90,17 +90,17 @@
 
   function report() {
     const total = matches.length.toLocaleString("en");
-    $("matches").textContent = !$("search").value.trim() ? "" : place < 0 ? `${total} found` : `${(place + 1).toLocaleString("en")} of ${total}`;
+    $("matches").textContent = !$("search").value.trim() ? "" : matchIndex < 0 ? `${total} found` : `${(matchIndex + 1).toLocaleString("en")} of ${total}`;
     tableSoon();
   }
 
   // The first step goes to the first match in view or after it.
   function step(by) {
     if (!matches.length) return;
-    if (place < 0) { const next = matches.findIndex((i) => D.sent[i] >= view.from); place = by > 0 ? Math.max(next, 0) : (next < 0 ? matches.length : next) - 1; }
-    else place += by;
-    place = (place + matches.length) % matches.length;
-    goTo(matches[place]);
+    if (matchIndex < 0) { const next = matches.findIndex((i) => D.sent[i] >= view.from); matchIndex = by > 0 ? Math.max(next, 0) : (next < 0 ? matches.length : next) - 1; }
+    else matchIndex += by;
+    matchIndex = (matchIndex + matches.length) % matches.length;
+    goTo(matches[matchIndex]);
     report();
   }
 
@@ -150,7 +150,7 @@
   let typing = 0;
   $("search").addEventListener("input", () => { clearTimeout(typing); typing = setTimeout(search, 100); });
   $("search").addEventListener("keydown", (event) => {
-    if (event.key === "Enter") { event.preventDefault(); clearTimeout(typing); if (place < 0) search(); step(event.shiftKey ? -1 : 1); }
+    if (event.key === "Enter") { event.preventDefault(); clearTimeout(typing); if (matchIndex < 0) search(); step(event.shiftKey ? -1 : 1); }
   });
   $("next").addEventListener("click", () => step(1));
   $("previous").addEventListener("click", () => step(-1));

@@ -171,7 +171,7 @@ def test_kept_cluster_runs_until_cleaned(kept: Kept) -> None:
     # The cluster still commits, so its nodes still reach each other.
     wait(lambda: any(written(port) for port in ports.values()), "a write")
     code, out, err = machine.run("clean")
-    assert (code, "removed 1 local clusters: kept" in out) == (0, True), err
+    assert (code, "removed 1 local cluster: kept" in out) == (0, True), err
     assert machine.left() == list(run_processes(str(folder))) == []
 
 

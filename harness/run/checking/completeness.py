@@ -161,7 +161,7 @@ def _truncated_history(metadata: RunMetadata, recording: Recording) -> Iterator[
         last_s = history.events[-1].time / NS if history.events else 0.0
         yield f"{HISTORY} ends at {last_s:.3f} s of {metadata.run_seconds or 0.0:.3f} s"
     elif any(operation.completion is None for operation in history.operations):
-        yield f"{HISTORY} ends before the last operations were answered"
+        yield f"{HISTORY} ends before the last operations completed"
 
 
 def _missing_node_files(metadata: RunMetadata, recording: Recording) -> Iterator[str]:

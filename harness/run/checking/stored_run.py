@@ -183,7 +183,7 @@ def simulation_result(simulation: Mapping[str, Any]) -> Result:
         anomalies=anomalies,
         operations=simulation.get("steps", 0),
         details={
-            "promise": "Raft's five safety properties, and the rules they rest on, hold at every step; without faults "
+            "promise": "Raft's safety properties and supporting invariants hold at every step, and without faults "
             "there is progress."
         },
     )

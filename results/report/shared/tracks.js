@@ -112,7 +112,7 @@ const Tracks = (() => {
           pen.box("line", pen.left, y, pen.right - pen.left, 1, 0.7);
           if (power < high && (high - low < 5 || (high - power) % 2)) pen.text(Raftstorm.duration(10 ** power), pen.left - 8, y + 3.5, { align: "right", size: 10 });
         }
-        points = history.answered(pen.axis, POINTS);
+        points = history.completedIn(pen.axis, POINTS);
         shown = measured(history, pen, Math.max(6, 25 * (pen.right - pen.left) / Math.max(points === null ? Infinity : points.length, 100)));
         band(pen, top);
         for (const i of points ?? []) pen.box(history.tone(i), pen.x(history.end[i]) - 1, level(history.took[i], top) - 1, 2.5, 2.5, 0.8);

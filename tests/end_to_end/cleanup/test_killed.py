@@ -67,7 +67,7 @@ def test_killed_at_a_random_moment(
     out, err = capsys.readouterr()
     assert code == 0, err
     if is_crowded(moment):
-        assert stood if backend == "docker" else f"local clusters: {name}" in out
+        assert stood if backend == "docker" else ("local cluster" in out and name in out)
     assert leftovers(engine, name) == []
     assert processes_of(name) == {}
     assert [file for file, pid in shared_memory().items() if pid in pids and file not in others] == []
