@@ -23,7 +23,7 @@ def json_records(data: bytes) -> list[Record]:
     reject_large(data)
     records = [to_record(line, event, ("type",)) for line, event in parse_objects(data)]
     for record in records:
-        if type(record.process) is not int or type(record.index) is float or ":" in f"{record.type}{record.f}":
+        if type(record.process) is not int or type(record.index) is float or not _is_plain(record):
             _clean(record)
     return records
 
@@ -36,8 +36,14 @@ def history_from_json(records: Sequence[Record], **options: Unpack[ReadOptions])
     return build_history(records, **options)
 
 
+def _is_plain(record: Record) -> bool:
+    return record.type in ("invoke", "ok", "fail", "info") and ":" not in f"{record.f}"
+
+
 def _clean(record: Record) -> None:
-    """Strips the colons of keywords, and restores integers that a data frame wrote as 3.0."""
+    """Strips the colons of keywords, lowercases the type, and restores integers that a data frame wrote as 3.0."""
+    if isinstance(record.type, str):
+        record.type = record.type.lower()
     for name in ("process", "type", "f", "index"):
         value = getattr(record, name)
         if isinstance(value, float) and value.is_integer():

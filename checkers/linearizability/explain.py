@@ -78,7 +78,7 @@ class _Case(Case[Action]):
                 "happened": sorted(each.happened),
                 "perhaps": sorted(each.perhaps),
             }
-            for each in known.situations
+            for each in known.states
         ]
         return {"event": known.event, "situations": situations}
 
@@ -99,13 +99,13 @@ class _Case(Case[Action]):
 
     def _from_known(self, known: PrefixStates) -> Description:
         """Describes the counterexample using the facts common to all possible states."""
-        held = {each.held for each in known.situations}
+        held = {each.held for each in known.states}
         excluded = list(dict.fromkeys(value for a in self.core for value in required_values(a) if value not in held))
         latest = self._seen_instead(known.event, excluded)
         facts = f"given all responses up to {self._time(known.event)}, "
         seen = f" ({fmt.past_perfect(latest[0])})" if latest else ""
         facts += f"{self._excluded_values(excluded)}{seen}; " if excluded else ""
-        happened = frozenset.intersection(*(each.happened for each in known.situations))
+        happened = frozenset.intersection(*(each.happened for each in known.states))
         effects = [fmt.noun_phrase(self.by_index[at]) for at in sorted(happened)]
         facts += f"{join_limited(effects)} had taken effect; " if effects else ""
         parts = join_limited([fmt.with_interval(self.op(action)) for action in self.core])

@@ -35,7 +35,7 @@ class PrefixStates:
     """The states that were possible just before `event`."""
 
     event: int
-    situations: Sequence[PossibleState]
+    states: Sequence[PossibleState]
 
     def remaining(self, actions: Sequence[Action]) -> list[Action]:
         """Returns the actions that had not returned before the event."""
@@ -57,7 +57,7 @@ class PrefixStates:
     def _configurations(self, actions: Sequence[Action]) -> Iterator[Configuration]:
         slot = slots(events(actions))
         open_actions = [action for action in actions if action.invoked < self.event]
-        for held, happened, perhaps in self.situations:
+        for held, happened, perhaps in self.states:
             done = free = spent = 0
             for action in open_actions:
                 bit = slot[action.invoked]
@@ -79,7 +79,7 @@ class PrefixStates:
                 each.happened & either,
                 each.perhaps & inside,
             )
-            for each in self.situations
+            for each in self.states
         }
         undominated = [each for each in found if not any(_covers(other, each, inside) for other in found)]
         return PrefixStates(self.event, sorted(undominated, key=lambda each: (str(each.held), sorted(each.happened))))

@@ -14,12 +14,11 @@ from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import LONG, History, HistoryError, pair
 from tests.checkers.linearizability.histories import Shape, Simulation
 
-SHAPES = [Shape(most_operations=0, least_operations=0), Shape(), Shape(appends=True), Shape(most_operations=60)]
+SHAPES = [Shape(max_operations=0, min_operations=0), Shape(), Shape(appends=True), Shape(max_operations=60)]
 
 
 def events(seed: int) -> list[Event]:
-    """A few keys, faults in between, some completions missing, and only a part of a longer history: indexes have
-    gaps."""
+    """Generates events with several keys, faults, missing completions and gaps in the indexes."""
     rng = random.Random(seed)
     found = [
         msgspec.structs.replace(event, key=rng.choice(["a", "b", None])) if event.type is EventType.INVOKE else event

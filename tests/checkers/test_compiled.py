@@ -30,22 +30,21 @@ index, = kept()
 index.write_bytes(index.read_bytes()[:20])
 print(compiled(double)(21), len(kept()))
 """
-"""A disk that is full, one that is not, and a stored result of which a part is missing. Each time it is decorated anew,
-numba looks on the disk again."""
+"""Compiles with a full disk, a healthy one and a truncated cache entry. Each decoration rereads the cache."""
 
 
 def test_without_a_cache_directory() -> None:
-    """A function of no file has none."""
+    """A function without a source file has no cache directory."""
     names: dict[str, Any] = {}
     exec("def double(number): return 2 * number", names)
     assert compiled(names["double"])(21) == 42
 
 
 def test_full_and_corrupt_caches(tmp_path: Path) -> None:
-    """In a process of its own, for which alone the disk is full."""
+    """Runs in a subprocess, so that the file size limit affects nothing else."""
     script, kept = tmp_path / "script.py", tmp_path / "kept"
     script.write_text(SCRIPT)
     environment = {"PYTHONPATH": str(ROOT), "NUMBA_CACHE_DIR": str(kept)}
     command = [sys.executable, str(script), str(kept)]
-    told = subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout
-    assert told.splitlines() == ["42 0", "42 1", "42 1"]
+    reported = subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout
+    assert reported.splitlines() == ["42 0", "42 1", "42 1"]

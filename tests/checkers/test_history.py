@@ -26,8 +26,8 @@ def test_round_trip() -> None:
 
 
 @pytest.mark.parametrize("size", range(len(GOOD) + 1))
-def test_a_history_cut_anywhere_is_read_up_to_there(size: int) -> None:
-    """A last line that is whole but for its newline counts."""
+def test_a_truncated_history_is_read_up_to_the_cut(size: int) -> None:
+    """A last line that lacks only its newline is kept."""
     history = decode(GOOD[:size])
     whole = GOOD[:size].count(b"\n") + GOOD[:size].endswith(b"}")
     assert len(history.events) == whole
@@ -51,7 +51,7 @@ BOM = b"\xef\xbb\xbf"
         FLOATS.replace(b'"value":1', b'"value":1,"log_index":null'),
     ],
 )
-def test_the_same_as_other_tools_write_it(data: bytes) -> None:
+def test_other_tools_spellings_are_accepted(data: bytes) -> None:
     history = decode(data)
     assert (history.events, history.cut) == (decode(GOOD).events, False)
     assert [history.line_of(at) for at in range(3)] == [1, 2, 3]
@@ -65,7 +65,7 @@ def test_empty_lines_count_as_lines() -> None:
 
 
 def test_null_padded_actual_is_rejected() -> None:
-    """As a table written as lines has it: `actual` of every event is there, and null."""
+    """Data frames write `actual` as null on every event."""
     lines = GOOD.replace(b'"value":1', b'"value":1,"actual":null')
     assert len(decode(lines).events) == 3
     with pytest.raises(HistoryError, match="line 2: 'actual' is null on other events too"):

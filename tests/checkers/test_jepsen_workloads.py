@@ -1,4 +1,4 @@
-"""Long fork, causal reverse and monotonic, by name and from files, as Jepsen's workloads of those names write them."""
+"""Tests the long-fork, causal-reverse and monotonic models on files as Jepsen writes them."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ from raftstorm.checkers.verdict import Verdict
 
 
 class Op(NamedTuple):
-    """Done at once: f, and the values as EDN."""
+    """A sequential operation, with its values as EDN."""
 
     process: int
     f: str
-    asked: str
-    answered: str
+    argument: str
+    response_value: str
 
 
 def edn(*operations: Op) -> bytes:
     lines = [
         f"{{:type :{type_}, :process {op.process}, :f :{op.f}, :value {value}, :time {2 * number + later}}}"
         for number, op in enumerate(operations)
-        for later, (type_, value) in enumerate((("invoke", op.asked), ("ok", op.answered)))
+        for later, (type_, value) in enumerate((("invoke", op.argument), ("ok", op.response_value)))
     ]
     return "\n".join(lines).encode()
 
@@ -38,9 +38,9 @@ def insert(key: int) -> Op:
 
 def group(process: int, **seen: int | None) -> Op:
     """Keys are k0, k1, ..."""
-    asked = " ".join(f"[:r {key[1:]} nil]" for key in seen)
-    answered = " ".join(f"[:r {key[1:]} {'nil' if what is None else what}]" for key, what in seen.items())
-    return Op(process, "txn", f"[{asked}]", f"[{answered}]")
+    argument = " ".join(f"[:r {key[1:]} nil]" for key in seen)
+    response_value = " ".join(f"[:r {key[1:]} {'nil' if what is None else what}]" for key, what in seen.items())
+    return Op(process, "txn", f"[{argument}]", f"[{response_value}]")
 
 
 def write(key: int, element: int) -> Op:
@@ -56,8 +56,10 @@ def inc(process: int, key: int, made: int) -> Op:
 
 
 def reads(process: int, *numbers: int) -> Op:
-    asked = ", ".join(f"{key} nil" for key in range(len(numbers)))
-    return Op(process, "read", f"{{{asked}}}", f"{{{', '.join(f'{key} {made}' for key, made in enumerate(numbers))}}}")
+    argument = ", ".join(f"{key} nil" for key in range(len(numbers)))
+    return Op(
+        process, "read", f"{{{argument}}}", f"{{{', '.join(f'{key} {made}' for key, made in enumerate(numbers))}}}"
+    )
 
 
 @pytest.mark.parametrize(
@@ -74,11 +76,11 @@ def reads(process: int, *numbers: int) -> Op:
         ("monotonic", [inc(0, 0, 3), reads(0, 2, -1)], "invalid", "fell"),
         # Two that each saw a key further than the other.
         ("monotonic", [reads(0, 1, 2), reads(1, 2, 1)], "invalid", "fell"),
-        # An old state is none that falls, for a process that saw none newer.
+        # A stale read is no decrease for a process that has seen nothing newer.
         ("monotonic", [reads(0, 1, 2), reads(1, 0, 2)], "valid", ""),
     ],
 )
-def test_as_jepsen_writes_them(model: str, operations: list[Op], verdict: str, kind: str) -> None:
+def test_jepsen_files(model: str, operations: list[Op], verdict: str, kind: str) -> None:
     result = check_bytes(edn(*operations), model)
     assert (result.verdict, "".join(anomaly.kind for anomaly in result.anomalies)) == (verdict, kind)
 
@@ -99,25 +101,25 @@ def test_unsupported_operations_are_rejected(model: str, odd: Op, why: str) -> N
     assert caught.value.why.startswith(why)
 
 
-# Against trying everything, from both sides: small histories in which one thing happens after another.
+# Brute-force comparisons on small sequential histories.
 
 
-def forks(dice: Random) -> tuple[list[Op], bool]:
+def forks(rng: Random) -> tuple[list[Op], bool]:
     """Two keys, inserted, then read: is there an order of the inserts in which every read sees a beginning?"""
-    seen = [(dice.choice((1, None)), dice.choice((1, None))) for _ in range(dice.randrange(2, 6))]
+    seen = [(rng.choice((1, None)), rng.choice((1, None))) for _ in range(rng.randrange(2, 6))]
     right = any(all(saw[first] or not saw[second] for saw in seen) for first, second in permutations((0, 1)))
     return [insert(0), insert(1), *(group(number, k0=x, k1=y) for number, (x, y) in enumerate(seen, 1))], right
 
 
-def reversals(dice: Random) -> tuple[list[Op], bool]:
+def reversals(rng: Random) -> tuple[list[Op], bool]:
     """Elements are inserted in their order, so a read must see a beginning of them."""
-    shown = [element for element in range(4) if dice.random() < 0.7] or [0]
+    shown = [element for element in range(4) if rng.random() < 0.7] or [0]
     return [*(write(0, element) for element in range(4)), read(0, *shown)], shown == [*range(len(shown))]
 
 
-def falls(dice: Random) -> tuple[list[Op], bool]:
+def decreases(rng: Random) -> tuple[list[Op], bool]:
     """Is there an order of the reads that keeps each process's own, and in which both numbers grow?"""
-    seen = [(dice.randrange(2), dice.randrange(3), dice.randrange(3)) for _ in range(dice.randrange(1, 5))]
+    seen = [(rng.randrange(2), rng.randrange(3), rng.randrange(3)) for _ in range(rng.randrange(1, 5))]
     return [reads(*each) for each in seen], any(map(_grows, _orders(seen)))
 
 
@@ -135,7 +137,7 @@ def _grows(seen: list[tuple[int, int, int]]) -> bool:
 BRUTE_FORCE: Final[dict[str, Callable[[Random], tuple[list[Op], bool]]]] = {
     "long-fork": forks,
     "causal-reverse": reversals,
-    "monotonic": falls,
+    "monotonic": decreases,
 }
 
 

@@ -22,8 +22,8 @@ Row = tuple[str, Any, Any]
 
 def history(*rows: Row, lines: tuple[int, ...] = ()) -> History:
     events = []
-    for f, asked, answered in rows:
-        for type_, value in ((EventType.INVOKE, asked), (EventType.OK, answered)):
+    for f, argument, response_value in rows:
+        for type_, value in ((EventType.INVOKE, argument), (EventType.OK, response_value)):
             index = len(events)
             events.append(Event(index=index, time=index, process=0, type=type_, f=f, key="x", value=value))
     return History(events, lines=lines)
@@ -72,7 +72,7 @@ def test_no_such_initial_value() -> None:
         ("cas-register", ("cas", 1, 1), "a cas needs [expected, new], not 1 (checked as cas-register)"),
     ],
 )
-def test_an_operation_that_the_model_does_not_have(model: str, row: Row, why: str) -> None:
+def test_an_unsupported_operation_is_rejected(model: str, row: Row, why: str) -> None:
     rows = (("read", None, None), row)
     for found, line in ((history(*rows), 3), (history(*rows, lines=(5, 6, 9, 9)), 9)):
         with pytest.raises(HistoryError) as caught:
@@ -87,24 +87,24 @@ def test_a_timeout_is_unknown() -> None:
     assert "time" in str(result.reason)
 
 
-OF_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast")
-"""Models that compare reads with each other: without any, they say nothing."""
+NEED_READS = ("long-fork", "causal-reverse", "monotonic", "unique-ids", "g-set", "broadcast")
+"""The models whose verdict is unknown without reads."""
 
 
 @pytest.mark.parametrize("row", MODELS.values(), ids=MODELS)
 def test_every_model(row: library.Model) -> None:
-    """What it holds at first is accepted, nothing that was done is explained, and what it has not is refused."""
+    """Each model accepts its default initial value and an empty history, and rejects unknown operations."""
     row.accept(row.initial)
     assert row.functions
     assert row.name not in OBJECTS or row.functions == OBJECTS[row.name].functions
-    assert check(history(), row.name).verdict is (Verdict.UNKNOWN if row.name in OF_READS else Verdict.VALID)
+    assert check(history(), row.name).verdict is (Verdict.UNKNOWN if row.name in NEED_READS else Verdict.VALID)
     with pytest.raises(HistoryError, match=r"line 1: .*frobnicate"):
         check(history(("frobnicate", None, None)), row.name)
 
 
 @pytest.mark.parametrize("row", MODELS.values(), ids=MODELS)
 @pytest.mark.parametrize("outcome", [EventType.FAIL, EventType.INFO, None])
-def test_where_nothing_succeeded_nothing_is_valid(row: library.Model, outcome: EventType | None) -> None:
+def test_a_history_without_successes_is_unknown(row: library.Model, outcome: EventType | None) -> None:
     f = next(iter(row.functions))
     value = {"txn": [["read" if row.name == "multi-register" else "r", "x", None]], "acquire": None}.get(f, 1)
     key = None if f == "txn" else "x"

@@ -97,7 +97,7 @@ def test_irregular_operations_match_the_definition() -> None:
 
 
 def padded(some: list[Event]) -> bytes:
-    """Long enough for a large file, by an error that is no part of the lines' plain shape."""
+    """Pads the lines to the size of a large file, using the error field."""
     first = msgspec.structs.replace(some[0], error="x" * LARGE_BYTES)
     return b"".join(map(encode, [first, *some[1:]]))
 

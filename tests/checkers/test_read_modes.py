@@ -21,8 +21,8 @@ def history(rows: list[Row], *, names_mode_again: bool = True) -> History:
         common = {"process": process, "f": f, "key": key}
         for type_ in ("invoke", "ok"):
             named = {"read": mode} if mode is not None and (type_ == "invoke" or names_mode_again) else {}
-            asked = {"value": None if f == "read" and type_ == "invoke" else value}
-            events.append({"index": len(events), "time": len(events), "type": type_, **common, **named, **asked})
+            argument = {"value": None if f == "read" and type_ == "invoke" else value}
+            events.append({"index": len(events), "time": len(events), "type": type_, **common, **named, **argument})
     return decode("".join(json.dumps(event) + "\n" for event in events).encode())
 
 

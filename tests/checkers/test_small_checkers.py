@@ -90,15 +90,15 @@ def nemesis(*rows: tuple[str, str, EventType, str]) -> History:
 
 
 BEGUN = [("f1", "kill", EventType.INVOKE, "begin"), ("f1", "kill", EventType.OK, "begin")]
-LIFTED = [("f1", "kill", EventType.INVOKE, "end"), ("f1", "kill", EventType.OK, "end")]
+HEALED = [("f1", "kill", EventType.INVOKE, "end"), ("f1", "kill", EventType.OK, "end")]
 FAILED = [("f2", "kill", EventType.INVOKE, "begin"), ("f2", "kill", EventType.FAIL, "begin")]
 
 
 @pytest.mark.parametrize(
     ("rows", "verdict", "counts"),
     [
-        ([*BEGUN, *LIFTED], Verdict.VALID, (1, 1, 1)),
-        ([*FAILED, *BEGUN, *LIFTED], Verdict.VALID, (2, 1, 1)),
+        ([*BEGUN, *HEALED], Verdict.VALID, (1, 1, 1)),
+        ([*FAILED, *BEGUN, *HEALED], Verdict.VALID, (2, 1, 1)),
         (FAILED, Verdict.UNKNOWN, (1, 0, 0)),
         ([], Verdict.UNKNOWN, (0, 0, 0)),
     ],
@@ -136,7 +136,7 @@ def test_election_safety(traces: Traces, kinds: list[str]) -> None:
 
 
 def test_a_restart_may_forget_an_unannounced_term() -> None:
-    """Its first line, the start, may be lost behind a torn one."""
+    """The start record may be lost after a torn line."""
     before, after = trace((2, "follower", "n1", 3, "aa"), (1, "follower", None, 3, "aa"))
     result = ElectionSafety().check(Recording(History([]), {"n1": [before | {"pid": 7}, after | {"pid": 8}]}), Budget())
     assert result.verdict is Verdict.VALID

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.system import Status
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.workloads.memory import make_nodes
+from tests.workloads.memory_system import make_nodes
 
 NODES = make_nodes(3)
 HEALED_NS = 1_000_000_000

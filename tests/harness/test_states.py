@@ -11,7 +11,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.run.driver.final_states import CONVERGENCE_TIMEOUT_S, collect_final_states, compare_states
 from raftstorm.harness.system import ReplicaSummary
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.workloads.memory import make_nodes
+from tests.workloads.memory_system import make_nodes
 
 NODES = make_nodes(3)
 

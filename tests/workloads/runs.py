@@ -14,10 +14,10 @@ from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.workload import Workload, WorkloadOptions
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.workloads.memory import MemorySystem, make_nodes
+from tests.workloads.memory_system import MemorySystem, make_nodes
 
 OPTIONS = WorkloadOptions(keys=3, ops_per_key=60, call_timeout_s=1.0, lease_share=None)
-"""The leases in memory end after a number of commands, and not after their time."""
+"""In-memory leases expire after a number of commands rather than after their TTL."""
 NODES = make_nodes(3)
 
 
@@ -50,7 +50,7 @@ class Run:
 
     @cached_property
     def results(self) -> dict[str, Result]:
-        """By checker. Not everybody asks for them."""
+        """The results by checker name, computed on first use."""
         recording = Recording(self.history)
         results = [run_checker(checker, recording, Budget(), lambda: 0.0) for checker in self._checkers]
         return {result.checker: result for result in results}

@@ -13,7 +13,7 @@ from raftstorm.harness.system import Definite, Indefinite, Refused, Response
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads.client import client_factory
-from tests.workloads.memory import make_nodes
+from tests.workloads.memory_system import make_nodes
 
 OK, FAIL, INFO = EventType.OK, EventType.FAIL, EventType.INFO
 
@@ -25,8 +25,8 @@ CAS = Invocation(f="cas", key="k", value=[1, 2])
 class Fixed:
     """A system whose every session gives one answer, or raises one error."""
 
-    def __init__(self, answer: Response | Exception) -> None:
-        self.answer = answer
+    def __init__(self, response: Response | Exception) -> None:
+        self.response = response
         self.calls: list[tuple[Any, ...]] = []
         self.closed = 0
 
@@ -37,9 +37,9 @@ class Fixed:
 
     def give(self, *call: Any) -> Response:
         self.calls.append(call)
-        if isinstance(self.answer, Exception):
-            raise self.answer
-        return self.answer
+        if isinstance(self.response, Exception):
+            raise self.response
+        return self.response
 
     async def read(self, key: str, *, mode: str, min_index: int = 0) -> Response:
         return self.give("read", key, mode, min_index)
@@ -67,7 +67,7 @@ def invoke(system: Fixed, *invocations: Invocation, process: int = 0, spread: bo
 
 
 @pytest.mark.parametrize(
-    ("invocation", "answer", "outcome", "value", "actual", "error"),
+    ("invocation", "response", "outcome", "value", "actual", "error"),
     [
         (READ, Response(value=5, log_index=9), OK, 5, msgspec.UNSET, None),
         (READ, Response(value=None, log_index=9), OK, None, msgspec.UNSET, None),
@@ -85,9 +85,14 @@ def invoke(system: Fixed, *invocations: Invocation, process: int = 0, spread: bo
     ],
 )
 def test_outcomes(
-    invocation: Invocation, answer: Response | Exception, outcome: EventType, value: Any, actual: Any, error: str | None
+    invocation: Invocation,
+    response: Response | Exception,
+    outcome: EventType,
+    value: Any,
+    actual: Any,
+    error: str | None,
 ) -> None:
-    (completion,) = invoke(Fixed(answer), invocation)
+    (completion,) = invoke(Fixed(response), invocation)
     assert (completion.type, completion.value, completion.actual, completion.error) == (outcome, value, actual, error)
     assert (completion.node, completion.session) == ("n1", "c-0")
     assert completion.log_index == (9 if outcome is OK else None)
@@ -105,7 +110,7 @@ def test_calls_go_to_the_processes_own_node_over_one_session() -> None:
     assert system.closed == 1
 
 
-def test_spread_reads_go_round_and_writes_stay() -> None:
+def test_only_reads_are_spread_over_the_nodes() -> None:
     system = Fixed(Response(log_index=1))
     completions = invoke(system, READ, WRITE, READ, READ, READ, WRITE, process=1, spread=True)
     assert [completion.node for completion in completions] == ["n2", "n2", "n3", "n1", "n2", "n2"]

@@ -1,4 +1,4 @@
-"""The workload in docs/guides/adding-a-workload.md: it is whole, short, and does what the page says."""
+"""The example in docs/guides/adding-a-workload.md is complete, short and correct."""
 
 from __future__ import annotations
 

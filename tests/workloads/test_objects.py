@@ -37,7 +37,7 @@ from tests.workloads.runs import NODES, OPTIONS, Run
 MUTEX = replace(
     A_LONG_MUTEX, operations=lambda *_: LockGenerator(after_unknown=None, busy_s=0.2, released_on_crash=True)
 )
-"""Whose holders are through soon."""
+"""The mutex workload with short critical sections."""
 ALL: list[Workload] = [
     SET,
     COUNTER,
@@ -75,17 +75,17 @@ def test_a_good_system_is_valid(workload: Workload, crashes: bool, tmp_path: Pat
 
 @pytest.mark.parametrize("read_mode", ["sequential", "stale"])
 @pytest.mark.parametrize("workload", [SET, COUNTER, BANK, SESSIONS], ids=name)
-def test_weaker_reads_are_not_blamed_for_being_old(workload: Workload, read_mode: str, tmp_path: Path) -> None:
+def test_weak_reads_may_be_stale(workload: Workload, read_mode: str, tmp_path: Path) -> None:
     run = Run(workload, tmp_path, options=mode(read_mode), seconds=2.5)
     assert set(run.verdicts().values()) == {Verdict.VALID}, [(r.checker, r.reason) for r in run.results.values()]
 
 
-@pytest.mark.parametrize(("workload", "judge"), [(SET, "set-full"), (COUNTER, "counter-bounds")], ids=name)
-def test_weak_reads_checked_as_linearizable_are_invalid(workload: Workload, judge: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("workload", "checker"), [(SET, "set-full"), (COUNTER, "counter-bounds")], ids=name)
+def test_weak_reads_checked_as_linearizable_are_invalid(workload: Workload, checker: str, tmp_path: Path) -> None:
     options = replace(mode("stale"), judge_reads="linearizable")
     run = Run(workload, tmp_path, options=options, seconds=2.5)
     assert run.results["linearizable"].verdict is Verdict.INVALID
-    assert judge in run.results
+    assert checker in run.results
 
 
 WRONG: list[tuple[Workload, str, Sequence[str]]] = [
@@ -134,12 +134,12 @@ WRONG: list[tuple[Workload, str, Sequence[str]]] = [
 ]
 
 
-@pytest.mark.parametrize(("workload", "bug", "judges"), WRONG, ids=name)
-def test_a_buggy_system_is_invalid(workload: Workload, bug: str, judges: Sequence[str], tmp_path: Path) -> None:
+@pytest.mark.parametrize(("workload", "bug", "checkers"), WRONG, ids=name)
+def test_a_buggy_system_is_invalid(workload: Workload, bug: str, checkers: Sequence[str], tmp_path: Path) -> None:
     results = Run(workload, tmp_path, bug=bug, seconds=1.2).results
-    for judge in judges:
-        assert results[judge].verdict is Verdict.INVALID, (judge, results[judge].reason)
-        assert results[judge].anomalies
+    for checker in checkers:
+        assert results[checker].verdict is Verdict.INVALID, (checker, results[checker].reason)
+        assert results[checker].anomalies
 
 
 @pytest.mark.parametrize("workload", ALL, ids=name)
@@ -148,12 +148,12 @@ def test_too_few_operations_are_inconclusive(workload: Workload, tmp_path: Path)
 
 
 @pytest.mark.parametrize("workload", ALL, ids=name)
-def test_one_process_alone_does_everything(workload: Workload, tmp_path: Path) -> None:
+def test_a_single_process_issues_every_operation(workload: Workload, tmp_path: Path) -> None:
     run = Run(workload, tmp_path, processes=1, seconds=5.0)
     assert run.verdicts()["statistics"] is Verdict.VALID, run.results["statistics"].reason
 
 
-# What they do
+# Generated operations
 
 
 def outcomes(run: Run) -> Counter[tuple[str, EventType]]:
@@ -175,11 +175,11 @@ def leases(tmp_path_factory: pytest.TempPathFactory) -> Run:
     return Run(LEASES, tmp_path_factory.mktemp("leases"), seconds=8.0)
 
 
-def test_leases_run_out_in_the_hands_of_their_holders(leases: Run) -> None:
+def test_leases_expire_while_held(leases: Run) -> None:
     assert leases.results["fenced-locks"].details["overlapping_beliefs"] > 10
-    told = Counter(op.completion.error for op in leases.history.operations if op.f == "release" and op.completion)
-    assert told["not-held"] > 10
-    assert told[None] > 50
+    reported = Counter(op.completion.error for op in leases.history.operations if op.f == "release" and op.completion)
+    assert reported["not-held"] > 10
+    assert reported[None] > 50
 
 
 def test_early_lease_expiry_is_detected(leases: Run) -> None:
@@ -201,7 +201,7 @@ def test_a_mutex_is_held_for_a_while_and_ends_with_its_holder(tmp_path: Path) ->
     assert not [op for op in releases if op.process != locks[op.invoke.value].process], "the next one holds nothing"
 
 
-def test_a_lock_of_unknown_state_is_given_up(tmp_path: Path) -> None:
+def test_a_lock_in_an_unknown_state_is_retired(tmp_path: Path) -> None:
     run = Run(LOCK, tmp_path, crashes=True, seconds=8.0)
     unknown = {op.key for op in run.history.operations if op.outcome is EventType.INFO}
     assert unknown
@@ -211,7 +211,7 @@ def test_a_lock_of_unknown_state_is_given_up(tmp_path: Path) -> None:
         assert len(own) - first < 30
 
 
-def test_queues_are_empty_in_the_end_and_were_not_always(tmp_path: Path) -> None:
+def test_queues_fill_and_are_drained(tmp_path: Path) -> None:
     run = Run(QUEUE, tmp_path)
     drained = {op.key for op in run.history.operations if op.f == "drain" and op.outcome is EventType.OK}
     assert drained == set(run.keys)
@@ -219,7 +219,7 @@ def test_queues_are_empty_in_the_end_and_were_not_always(tmp_path: Path) -> None
     assert outcomes(run)["drain", EventType.OK] == len(run.keys)
 
 
-def test_transfers_fail_where_there_is_not_enough(tmp_path: Path) -> None:
+def test_transfers_fail_on_insufficient_funds(tmp_path: Path) -> None:
     run = Run(BANK, tmp_path, seconds=8.0)
     errors = {op.completion.error for op in run.history.operations if op.outcome is EventType.FAIL and op.completion}
     assert errors == {"insufficient"}
@@ -230,7 +230,7 @@ def transactions(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPa
     return Run(request.param, tmp_path_factory.mktemp("transactions"), seconds=5.0)
 
 
-def test_transactions_write_no_value_twice_and_leave_keys_behind(transactions: Run) -> None:
+def test_transactions_write_unique_values_and_retire_keys(transactions: Run) -> None:
     run = transactions
     all_steps = [step for op in run.history.operations for step in without_conditions(op.invoke.value)]
     written = [tuple(step[1:]) for step in all_steps if step[0] != "r"]
@@ -258,7 +258,7 @@ def test_some_transactions_are_refused_after_they_have_written(transactions: Run
     assert sum(op.invoke.value[0][0] != "r" for op in refused) > 13
 
 
-def test_requests_are_sent_again_through_other_nodes_and_answered_alike(tmp_path: Path) -> None:
+def test_retries_through_other_nodes_get_the_same_response(tmp_path: Path) -> None:
     run = Run(SESSIONS, tmp_path)
     nodes: dict[tuple[str | None, int], set[str | None]] = {}
     indexes: dict[tuple[str | None, int], set[int | None]] = {}
@@ -267,7 +267,7 @@ def test_requests_are_sent_again_through_other_nodes_and_answered_alike(tmp_path
             nodes.setdefault((op.key, op.value), set()).add(op.completion.node)
             indexes.setdefault((op.key, op.value), set()).add(op.completion.log_index)
     assert sum(len(used) == len(NODES) for used in nodes.values()) > 20
-    assert all(len(told) == 1 for told in indexes.values())
+    assert all(len(reported) == 1 for reported in indexes.values())
 
 
 def test_half_of_the_processes_only_read(tmp_path: Path) -> None:

@@ -15,8 +15,8 @@ Sources = Mapping[int, int | None]
 """Reading operation (by its invocation) -> the write that it read from, None for the initial value."""
 
 
-class Brute:
-    """`holds` answers for every level but eventual."""
+class BruteForce:
+    """Decides every level except eventual consistency."""
 
     def __init__(self, history: History, restarts: Sequence[int] = ()) -> None:
         self.restarts = restarts
@@ -38,7 +38,7 @@ class Brute:
         }
 
     def _kept(self) -> Iterator[list[Operation]]:
-        """Certain operations, and any of the unknown writes."""
+        """Yields the certain operations together with each subset of the indeterminate writes."""
         unknown = [op for op in self.all if op.outcome is EventType.INFO and op.f not in READS]
         certain = [op for op in self.all if op.outcome is EventType.OK]
         for choice in product([False, True], repeat=len(unknown)):
@@ -61,7 +61,7 @@ class Brute:
         yield from _interleavings([op for op in kept if op.f not in READS], [], {}, _in_time)
 
     def _one_order(self, kept: Sequence[Operation], all_in_time: bool) -> bool:
-        """Whether all operations together have an order; of reads only the session's own unless `all_in_time`."""
+        """Returns True if one order explains all operations. Only `all_in_time` makes reads respect real time."""
 
         def may_come(op: Operation, rest: Sequence[Operation]) -> bool:
             own = [other for other in rest if self.sessions[other.invoked] == self.sessions[op.invoked]]
@@ -74,26 +74,26 @@ class Brute:
         return next(_interleavings(kept, [], {}, may_come), None) is not None
 
     def _explains(self, level: Level, kept: Sequence[Operation], sources: Sources, order: Sequence[int]) -> bool:
-        place = {number: at for at, number in enumerate(order)}
+        position = {number: at for at, number in enumerate(order)}
         if not self._writes_read_what_is_there(kept, sources, order):
             return False
         if level is Level.CAUSAL:
             past = self._causal_past(kept, sources)
-            if any(v in place and w in place and place[v] > place[w] for w in past for v in past[w]):
+            if any(v in position and w in position and position[v] > position[w] for w in past for v in past[w]):
                 return False
         for op in kept:
             if op.invoked not in sources:
                 continue
             seen = past[op.invoked] if level is Level.CAUSAL else self._past(level, op, kept, sources)
             source = sources[op.invoked]
-            limit = -1 if source is None else place[source]
+            limit = -1 if source is None else position[source]
             same_key = [w for w in kept if w.invoked in seen and w is not op and w.key == op.key and _writes(w)]
-            if any(place[w.invoked] > limit for w in same_key):
+            if any(position[w.invoked] > limit for w in same_key):
                 return False
         return True
 
     def _writes_read_what_is_there(self, kept: Sequence[Operation], sources: Sources, order: Sequence[int]) -> bool:
-        """The order replays by value; the chosen sources of compare-and-sets must be those of the replay."""
+        """Returns True if replaying the order gives each compare-and-set its chosen source."""
         by_index = {op.invoked: op for op in kept}
         holder: dict[str | None, int | None] = {}
         for number in order:
@@ -154,7 +154,7 @@ class Brute:
 
 
 def sessions(operations: Sequence[Operation]) -> dict[int, Any]:
-    """Invocation -> session: a process until its first unknown operation."""
+    """Maps each invocation to its session: a process up to its first indeterminate operation."""
     lives: dict[int, int] = {}
     found = {}
     for op in operations:

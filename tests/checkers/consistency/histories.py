@@ -12,8 +12,8 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 
 Row = tuple[Any, ...]
-"""(process, f, key, value[, begin, end[, extra fields]]). Without moments a row follows the one before it. f is r, w,
-c ([expected, new], matched) or m ([expected, new, seen]); end None: the answer never came."""
+"""(process, f, key, value[, begin, end[, extra fields]]). A row without times follows the previous one. f is r, w,
+c ([expected, new], matched) or m ([expected, new, seen]); end None: no response."""
 NAMES = {"r": "read", "w": "write", "c": "cas", "m": "cas"}
 
 
@@ -26,11 +26,11 @@ def history(rows: Sequence[Row], mode: str | None = "stale") -> History:
         now = max(now, begin, end or 0)
         more = row[6] if len(row) > 6 else {}
         common = {"process": process, "f": NAMES[f], "key": key, "read": mode if f == "r" else None}
-        asked = None if f == "r" else value[:2] if f == "m" else value
-        events.append((begin, _event(begin, EventType.INVOKE, asked, **common)))
+        argument = None if f == "r" else value[:2] if f == "m" else value
+        events.append((begin, _event(begin, EventType.INVOKE, argument, **common)))
         seen = {"actual": value[2]} if f == "m" else {}
         if end is not None:
-            events.append((end, _event(end, EventType.OK, value if f == "r" else asked, **common, **seen, **more)))
+            events.append((end, _event(end, EventType.OK, value if f == "r" else argument, **common, **seen, **more)))
     return numbered(events)
 
 
@@ -44,9 +44,11 @@ def _event(moment: float, kind: EventType, value: Any, **fields: Any) -> Event:
     return Event(index=0, time=int(moment * 1_000_000), type=kind, value=value, **fields)
 
 
-def drawn(rng: random.Random, *, most: int = 8, keys: str = "xy", cas: float = 0.15, distinct: bool = True) -> History:
-    """Up to `most` operations of some processes: writes are those of a register that works, reads return anything
-    that was written by then, mostly something recent. Some answers never come."""
+def random_history(
+    rng: random.Random, *, most: int = 8, keys: str = "xy", cas: float = 0.15, distinct: bool = True
+) -> History:
+    """Generates up to `most` operations. Writes are linearizable, and reads return some earlier value, usually a recent
+    one."""
     processes = list(range(rng.randint(1, 3)))
     pending: dict[int, list[Any]] = {}
     state: dict[str, list[Any]] = {key: [None] for key in keys}

@@ -18,8 +18,8 @@ from raftstorm.checkers.consistency.refute import collect_constraints, cycle_acr
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL, steps
-from tests.checkers.consistency.brute_force import Brute
-from tests.checkers.consistency.histories import drawn
+from tests.checkers.consistency.brute_force import BruteForce
+from tests.checkers.consistency.histories import random_history
 from tests.dice import randoms
 
 SHAPES = {
@@ -32,7 +32,7 @@ shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)
 
 
 def with_nodes(history: History, rng: random.Random) -> tuple[History, Sequence[int]]:
-    """The same with nodes that answered, and restarts of nodes here and there."""
+    """Adds serving nodes and random restarts to a history."""
     nodes = [None] if rng.random() < 0.4 else ["n1", "n2"]
     events = [
         msgspec.structs.replace(event, node=rng.choice(nodes)) if event.type is EventType.OK else event
@@ -43,8 +43,8 @@ def with_nodes(history: History, rng: random.Random) -> tuple[History, Sequence[
 
 
 def compare(rng: random.Random, shape: dict[str, Any]) -> None:
-    history, restarts = with_nodes(drawn(rng, **shape), rng)
-    expected = Brute(history, restarts).holds()
+    history, restarts = with_nodes(random_history(rng, **shape), rng)
+    expected = BruteForce(history, restarts).holds()
     graded = grade(history, "stale", None, restarts, Budget())
     doubtful = graded.reads_from is not None and graded.reads_from.ambiguous
     for level, holds in expected.items():
@@ -76,8 +76,8 @@ def test_agrees_with_the_definitions_on_many_seeds(shape: dict[str, Any]) -> Non
 @settings(max_examples=60)
 @given(rng=randoms)
 def test_levels_nest(shape: dict[str, Any], rng: random.Random) -> None:
-    """Whatever holds, all that is weaker holds: also where each level is decided by itself, not by what follows."""
-    history, restarts = with_nodes(drawn(rng, **shape), rng)
+    """Each level implies the weaker ones, even when they are decided independently."""
+    history, restarts = with_nodes(random_history(rng, **shape), rng)
     findings = grade(history, "stale", None, restarts, Budget()).findings
     for level in Level:
         if findings[level].holds:
@@ -94,13 +94,12 @@ def test_levels_nest(shape: dict[str, Any], rng: random.Random) -> None:
 @settings(max_examples=60)
 @given(rng=randoms)
 def test_counterexamples_are_true_and_minimal(shape: dict[str, Any], rng: random.Random) -> None:
-    """The operations of an anomaly contradict each other without all others, and no more when one is left out."""
-    history, restarts = with_nodes(drawn(rng, **shape), rng)
+    history, restarts = with_nodes(random_history(rng, **shape), rng)
     graded = grade(history, "stale", None, restarts, Budget())
     for level in (*SESSION_GUARANTEES, Level.CAUSAL, Level.SEQUENTIAL):
         for anomaly in graded.findings[level].anomalies:
             if anomaly.kind.startswith("not-") and graded.reads_from is not None and not graded.reads_from.ambiguous:
-                assert not Brute(only(history, anomaly.operations), restarts).holds()[level]
+                assert not BruteForce(only(history, anomaly.operations), restarts).holds()[level]
                 broken = Level(anomaly.kind.removeprefix("not-").replace("-", " "))
                 if broken in (*SESSION_GUARANTEES, Level.CAUSAL):
                     _is_minimal(graded.reads_from, broken, anomaly.operations)
@@ -114,7 +113,7 @@ def _is_minimal(record: ReadsFrom, level: Level, invocations: Sequence[int]) -> 
 
 
 def only(history: History, invocations: Sequence[int]) -> History:
-    """These operations alone. Event indexes stay as they are."""
+    """Keeps only the given operations, without renumbering events."""
     kept = {index for op in history.operations if op.invoked in invocations for index in _events(op)}
     return History([event for event in history.events if event.index in kept])
 
@@ -127,8 +126,7 @@ def _events(operation: Operation) -> list[int]:
 @settings(max_examples=40)
 @given(rng=randoms)
 def test_irrelevant_changes_preserve_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
-    """Names of values, keys and processes, times, and operations that certainly did not happen mean nothing."""
-    history, restarts = with_nodes(drawn(rng, **shape), rng)
+    history, restarts = with_nodes(random_history(rng, **shape), rng)
     expected = _holds(history, restarts)
     assert _holds(History([_renamed(event) for event in history.events]), restarts) == expected
     failed = {index for op in history.operations if op.outcome is EventType.FAIL for index in _events(op)}
@@ -139,7 +137,7 @@ def test_irrelevant_changes_preserve_the_grade(shape: dict[str, Any], rng: rando
 @settings(max_examples=40)
 @given(rng=randoms)
 def test_removing_reads_never_lowers_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
-    history, restarts = with_nodes(drawn(rng, **shape), rng)
+    history, restarts = with_nodes(random_history(rng, **shape), rng)
     reads = [op for op in history.operations if op.f == "read"]
     if not reads:
         return

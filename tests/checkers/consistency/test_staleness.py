@@ -15,7 +15,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL as NULL
 from raftstorm.checkers.sequential.steps import steps
-from tests.checkers.consistency.histories import Row, drawn, history
+from tests.checkers.consistency.histories import Row, history, random_history
 from tests.dice import randoms
 
 
@@ -49,7 +49,7 @@ TABLE: dict[str, tuple[list[Row], list[tuple[int, float]]]] = {
         [(0, "w", "x", 1, 1, 3, at(5)), (2, "w", "x", 2, 2, 4, at(6)), (1, "r", "x", 1, 6, 7, at(5))],
         [(1, 2.0)],
     ),
-    "an index that anybody was told shows that the log has come so far": (
+    "any reported index shows how far the log has advanced": (
         [
             (0, "w", "x", 1, 1, 20, at(5)),
             (2, "w", "y", 2, 2, 4, at(6)),
@@ -73,7 +73,7 @@ def test_versions_and_milliseconds(rows: list[Row], expected: list[tuple[int, fl
 
 
 def by_definition(record: ReadsFrom, read: int) -> int:
-    """Writes that were invoked when the source was settled, and that were settled when the read was invoked."""
+    """Counts the writes invoked after the source settled and settled before the read was invoked."""
 
     def settled(write: int) -> float:
         seen = [record.steps[r].operation.returned for r, source in record.source.items() if source == write]
@@ -95,7 +95,7 @@ def by_definition(record: ReadsFrom, read: int) -> int:
 @settings(max_examples=60)
 @given(rng=randoms)
 def test_staleness_without_indexes_matches_the_definition(rng: random.Random) -> None:
-    record, found = measured(drawn(rng, most=12))
+    record, found = measured(random_history(rng, most=12))
     versions = {each.read: each.versions for each in found}
     for read, step in enumerate(record.steps):
         if step.operation.f in READS and read in record.source:
@@ -103,7 +103,7 @@ def test_staleness_without_indexes_matches_the_definition(rng: random.Random) ->
 
 
 class Log:
-    """Nodes that apply one log at their own pace, with the truth about how stale each read was when it was invoked."""
+    """Simulates lagging replicas, and records the true staleness of each read."""
 
     def __init__(self, rng: random.Random, *, indexes: bool) -> None:
         self.rng, self.indexes = rng, indexes
@@ -142,7 +142,7 @@ class Log:
 @settings(max_examples=60)
 @given(rng=randoms)
 def test_staleness_is_a_lower_bound_and_exact_with_indexes(indexes: bool, rng: random.Random) -> None:
-    """Writes take effect as they are acknowledged here, so that the log has come as far as has been told."""
+    """Writes take effect when they are acknowledged here, so the reported indexes are up to date."""
     log = Log(rng, indexes=indexes)
     record, found = measured(log.run(rng.randint(1, 20)))
     versions = {record.steps[each.read].operation.invoke.time // 10**6: each.versions for each in found}

@@ -58,7 +58,7 @@ GAPS: dict[str, tuple[list[Row], list[Level]]] = {
         [CAUSAL],
     ),
     "a second reader of what another node brought along": (
-        # What y brought along is known to a process that then asks another node.
+        # A process learns of x through y, and then reads from another node.
         [(0, "w", "x", 1), (0, "w", "y", 2), (1, "r", "y", 2, 5, 6, N1), (1, "r", "x", None, 7, 8, N2)],
         [RYW, MR, MW, WFR],
     ),
@@ -119,7 +119,7 @@ GAPS: dict[str, tuple[list[Row], list[Level]]] = {
         [RYW, MW, WFR],
     ),
     "two concurrent writes, seen in the two orders by two processes": (
-        # One order of the writes cannot serve both: causal convergence and monotonic reads for either alone.
+        # No single write order satisfies both readers.
         [
             (0, "w", "x", 1, 1, 3),
             (1, "w", "x", 2, 2, 4),
@@ -185,16 +185,16 @@ def test_a_counterexample_is_small_and_reads_well() -> None:
     assert len(anomaly.operations) == 6
 
 
-def test_a_restarted_node_may_go_back() -> None:
+def test_a_restarted_node_may_serve_older_state() -> None:
     rows: list[Row] = [(0, "w", "x", 1), (0, "w", "y", 2), (1, "r", "y", 2, 5, 6, N1), (1, "r", "x", None, 7, 8, N1)]
     assert MW not in reached(graded(rows))
     assert MW in reached(graded(rows, restarts=[6]))
 
 
-def struck(kind: str, begin: float, end: float) -> tuple[list[Event], list[int]]:
-    """The history of that test with a fault: its events, and what is taken for restarts."""
+def with_fault(kind: str, begin: float, end: float) -> tuple[list[Event], list[int]]:
+    """Returns the restart history with a fault of the given kind."""
     rows: list[Row] = [(0, "w", "x", 1), (0, "w", "y", 2), (1, "r", "y", 2, 5, 6, N1), (1, "r", "x", None, 7, 8, N1)]
-    told = [
+    reported = [
         Event(
             index=0,
             time=int(at * 1_000_000),
@@ -211,7 +211,7 @@ def struck(kind: str, begin: float, end: float) -> tuple[list[Event], list[int]]
             (end + 0.1, "end", EventType.OK),
         )
     ]
-    events = sorted([*history(rows).events, *told], key=lambda event: event.time)
+    events = sorted([*history(rows).events, *reported], key=lambda event: event.time)
     events = [msgspec.structs.replace(event, index=at) for at, event in enumerate(events)]
     return events, restart_indexes(History(events))
 
@@ -227,8 +227,8 @@ def struck(kind: str, begin: float, end: float) -> tuple[list[Event], list[int]]
     ],
 )
 def test_faults_that_restart_nodes(kind: str, begin: float, end: float, may_go_back: bool) -> None:
-    """`restart` kills and starts from its begin to its end, and has no events between."""
-    events, found = struck(kind, begin, end)
+    """A `restart` fault has no events for the individual restarts between its begin and end."""
+    events, found = with_fault(kind, begin, end)
     assert (MW in reached(grade(History(events), "stale", None, found, Budget()))) == may_go_back
 
 
@@ -237,7 +237,7 @@ REPEATED: list[Row] = [(0, "w", "x", 1), (1, "w", "x", 1), (2, "r", "x", 1), (3,
 
 def test_repeated_values_are_unknown_not_guessed() -> None:
     findings = graded(REPEATED).findings
-    assert findings[SEQUENTIAL].holds  # by an order that was found, and with it all that follows
+    assert findings[SEQUENTIAL].holds  # proven by a witness, which implies the weaker levels
     rows: list[Row] = [*REPEATED, (4, "r", "x", 1), (4, "r", "x", None)]
     findings = graded(rows).findings
     assert [findings[level].holds for level in (RYW, MR, CAUSAL)] == [None, None, None]
@@ -273,7 +273,7 @@ def test_another_initial_value() -> None:
     assert (findings[MR].holds, findings[RYW].holds) == (False, True)
 
 
-# The end of a history
+# Eventual consistency
 
 
 def healed(rows: list[Row], reads: list[Row]) -> History:
@@ -324,10 +324,10 @@ def test_eventual_is_unknown_before_the_history_settles() -> None:
     assert graded([(0, "w", "x", 1), (1, "r", "x", None), (1, "r", "x", 1)]).findings[EVENTUAL].holds is True
 
 
-# Promises
+# Guarantees
 
 
-def judged(rows: list[Row], *guaranteed: Level) -> Result:
+def checked(rows: list[Row], *guaranteed: Level) -> Result:
     return ReadConsistency({"stale": guaranteed}).check(Recording(history(rows)), Budget())
 
 
@@ -346,7 +346,7 @@ def judged(rows: list[Row], *guaranteed: Level) -> Result:
     ],
 )
 def test_verdict_follows_the_guarantees(rows: list[Row], guaranteed: list[Level], verdict: Verdict, more: bool) -> None:
-    result = judged(rows, *guaranteed)
+    result = checked(rows, *guaranteed)
     assert result.verdict is verdict
     assert bool(result.anomalies) == (verdict is Verdict.INVALID)
     assert bool(result.reason) == (verdict is Verdict.UNKNOWN)

@@ -1,11 +1,9 @@
-"""Fuzzing of the importers: whatever the bytes are, a reader gives a history or says in which line they are none.
+"""Fuzzes the readers: for any bytes, each must return a history or an error with a line number.
 
     python -m tests.checkers.formats.fuzzing 1000000      # inputs, spread over all processors; --seed N for others
 
-An input is a small history of some format, changed a few times: bytes and lines are dropped, doubled, swapped and
-replaced, tokens of all formats put in, brackets piled up, the end cut off; or it is nothing but such tokens, or bytes
-at random. Each is read as every format in turn, and by detection. A reader that takes it must give a history that can
-be paired, checked against its values, written and read again.
+An input is a mutated history, a random sequence of tokens, or random bytes. It is read in every format and with
+detection. A history that is accepted must survive pairing, checking, exporting and reading again.
 """
 
 from __future__ import annotations
@@ -105,7 +103,7 @@ TOKENS: Final = (
 
 
 def inputs(seed: int, count: int) -> Iterator[bytes]:
-    """The same ones for the same seed."""
+    """Generates inputs deterministically from the seed."""
     rng = random.Random(seed)
     for _ in range(count):
         kind = rng.random()
@@ -114,22 +112,22 @@ def inputs(seed: int, count: int) -> Iterator[bytes]:
         elif kind < 0.15:
             yield b" ".join(rng.choices(TOKENS, k=rng.randrange(12)))
         else:
-            yield changed(rng, rng.choice(SEEDS))
+            yield mutate(rng, rng.choice(SEEDS))
 
 
-def changed(rng: random.Random, data: bytes) -> bytes:
-    """A few changes, mostly few, so that much of what is changed is still nearly a history."""
+def mutate(rng: random.Random, data: bytes) -> bytes:
+    """Applies a few mutations, so that most results are still nearly valid."""
     for _ in range(min(1 + int(rng.expovariate(0.7)), 12)):
-        data = rng.choice(CHANGES)(rng, data)
+        data = rng.choice(MUTATIONS)(rng, data)
     return data
 
 
-def _place(rng: random.Random, data: bytes) -> int:
+def _position(rng: random.Random, data: bytes) -> int:
     return rng.randrange(len(data) + 1)
 
 
-def _put_in(rng: random.Random, data: bytes) -> bytes:
-    at = _place(rng, data)
+def _insert_token(rng: random.Random, data: bytes) -> bytes:
+    at = _position(rng, data)
     return data[:at] + rng.choice(TOKENS) + data[at:]
 
 
@@ -147,16 +145,16 @@ def _swap_tokens(rng: random.Random, data: bytes) -> bytes:
 
 
 def _drop(rng: random.Random, data: bytes) -> bytes:
-    at = _place(rng, data)
+    at = _position(rng, data)
     return data[:at] + data[at + rng.choice((1, 1, 1, 2, 5, 20)) :]
 
 
 def _cut(rng: random.Random, data: bytes) -> bytes:
-    return data[: _place(rng, data)]
+    return data[: _position(rng, data)]
 
 
 def _byte(rng: random.Random, data: bytes) -> bytes:
-    at = _place(rng, data)
+    at = _position(rng, data)
     return data[:at] + rng.randbytes(1) + data[at + 1 :]
 
 
@@ -179,28 +177,28 @@ def _line_ends(rng: random.Random, data: bytes) -> bytes:
     return data.replace(b"\n", rng.choice((b"\r\n", b"\r", b" ", b"\n\n", b"\xe2\x80\xa8")))
 
 
-CHANGES: Final = (
-    *(_put_in, _put_in, _replace_token, _replace_token, _swap_tokens),
+MUTATIONS: Final = (
+    *(_insert_token, _insert_token, _replace_token, _replace_token, _swap_tokens),
     *(_drop, _cut, _byte, _lines, _line_ends),
 )
 
 
 def outcome(data: bytes, format: str) -> str:
-    """ "history" or "refused". Raises whatever else comes of reading these bytes."""
+    """Returns "history" or "refused". Any other exception propagates."""
     try:
         history, _ = read(data, format)
     except HistoryError as refusal:
-        told = refusal
+        reported = refusal
     else:
         _use(history)
         return "history"
-    assert 1 <= told.line <= max(data.count(b"\n"), data.count(b"\r")) + 1, told
-    assert str(told).isprintable(), told
+    assert 1 <= reported.line <= max(data.count(b"\n"), data.count(b"\r")) + 1, reported
+    assert str(reported).isprintable(), reported
     return "refused"
 
 
 def _use(history: History) -> None:
-    """What checkers, reports and the exporter do with every history."""
+    """Passes a history through checkers, reports and the exporter."""
     for operation in history.operations:
         canonical(operation.value)
         assert history.line_of(operation.invoked) >= 1
@@ -210,12 +208,12 @@ def _use(history: History) -> None:
         written = b"".join(jepsen_edn(history))
         again, _ = read(written, "jepsen-edn")
     except HistoryError:
-        return  # a key or value that EDN's words have no room for is refused, too
+        return  # a key or value without an EDN form is also rejected
     assert len(again.operations) == len(history.operations)
 
 
-def _many(seed: int, count: int) -> tuple[Counter[str], float, bytes]:
-    """What came of a batch, and its slowest input."""
+def _run_batch(seed: int, count: int) -> tuple[Counter[str], float, bytes]:
+    """Returns the outcomes of a batch, and its slowest input."""
     seen: Counter[str] = Counter()
     slowest, slowest_s = b"", 0.0
     for data in inputs(seed, count):
@@ -237,13 +235,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="Fuzz the importers.")
     parser.add_argument("inputs", type=int, nargs="?", default=1_000_000)
     parser.add_argument("--seed", type=int, default=0)
-    asked = parser.parse_args()
-    batches = -(-asked.inputs // BATCH)
+    argument = parser.parse_args()
+    batches = -(-argument.inputs // BATCH)
     seen: Counter[str] = Counter()
     slowest_s, slowest = 0.0, b""
     with ProcessPoolExecutor(os.cpu_count()) as pool:
-        seeds = range(asked.seed * 1_000_000, asked.seed * 1_000_000 + batches)
-        for number, (counts, took, data) in enumerate(pool.map(_many, seeds, [BATCH] * batches), 1):
+        seeds = range(argument.seed * 1_000_000, argument.seed * 1_000_000 + batches)
+        for number, (counts, took, data) in enumerate(pool.map(_run_batch, seeds, [BATCH] * batches), 1):
             seen += counts
             slowest_s, slowest = max((slowest_s, slowest), (took, data))
             print(f"\r{number * BATCH:,} inputs", end="", file=sys.stderr, flush=True)

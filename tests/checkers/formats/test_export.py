@@ -55,8 +55,8 @@ def exported(*events: Event, key: str | None = None) -> list[str]:
     ],
 )
 def test_exported_fields(before: Event, after: str) -> None:
-    asked = event(0, "invoke", before.f, before.value, process=before.process)
-    lines = exported(before) if before.index == 0 else exported(asked, before)
+    argument = event(0, "invoke", before.f, before.value, process=before.process)
+    lines = exported(before) if before.index == 0 else exported(argument, before)
     assert lines[before.index].removesuffix("]") == after.removesuffix("]")
 
 
@@ -65,7 +65,7 @@ def test_a_cas_that_did_not_match_is_a_read_from_its_invocation_on() -> None:
     assert ":f :read, :value nil" in lines[0]
 
 
-def test_keys_go_into_values_unless_one_is_asked_for() -> None:
+def test_keys_go_into_values_unless_one_is_selected() -> None:
     events = [event(at, "invoke", "write", at, process=at, key=f"r{at}") for at in range(2)]
     assert ':value ["r1" 1]' in exported(*events)[1]
     assert [":value 1" in line for line in exported(*events, key="r1")] == [True]
@@ -88,9 +88,16 @@ def test_pair_like_values_are_not_keys() -> None:
 def test_reads_keep_their_modes() -> None:
     modes = ("linearizable", "lease", "sequential", "stale")
     before = [
-        event(2 * at + answered, ("invoke", "ok")[answered], "read", (None, 1)[answered], process=at, read=mode)
+        event(
+            2 * at + response_value,
+            ("invoke", "ok")[response_value],
+            "read",
+            (None, 1)[response_value],
+            process=at,
+            read=mode,
+        )
         for at, mode in enumerate(modes)
-        for answered in (0, 1)
+        for response_value in (0, 1)
     ]
     assert ":read :sequential" in exported(*before)[4]
     after, _ = read(b"".join(jepsen_edn(History(before))))
@@ -100,37 +107,37 @@ def test_reads_keep_their_modes() -> None:
 
 
 VALUES = (None, 1, 2, "1", True, 1.5, [1, 2, 3], {"a": 1})
-"""No pair that begins with a number: without keys it may be a version and a value, which is left open."""
+"""No pair starts with a number, because that could be read as [version value]."""
 
 
 def random_register(rng: random.Random) -> list[Event]:
-    """Operations of three processes on two keys whose responses are as likely wrong as right."""
+    """Generates operations of three processes on two keys, with many wrong responses."""
     events: list[Event] = []
     busy: dict[int, Event] = {}
     for _ in range(rng.randrange(2, 16)):
         process = rng.randrange(3)
-        if (asked := busy.pop(process, None)) is None:
-            events.append(_asked(rng, len(events), process))
+        if (argument := busy.pop(process, None)) is None:
+            events.append(_argument(rng, len(events), process))
             busy[process] = events[-1]
         else:
-            events.append(_answered(rng, len(events), asked))
+            events.append(_response(rng, len(events), argument))
     return events
 
 
-def _asked(rng: random.Random, index: int, process: int) -> Event:
+def _argument(rng: random.Random, index: int, process: int) -> Event:
     f = rng.choice(("read", "write", "cas"))
     value = {"read": None, "write": rng.choice(VALUES), "cas": [rng.choice(VALUES), rng.choice(VALUES)]}[f]
     return event(index, "invoke", f, value, process=process, key=rng.choice(("x", "y")))
 
 
-def _answered(rng: random.Random, index: int, asked: Event) -> Event:
+def _response(rng: random.Random, index: int, argument: Event) -> Event:
     type_ = rng.choice(("ok", "ok", "ok", "fail", "info"))
-    more: dict[str, Any] = {"key": asked.key, "process": asked.process}
-    if asked.f == "read":
+    more: dict[str, Any] = {"key": argument.key, "process": argument.process}
+    if argument.f == "read":
         return event(index, type_, "read", rng.choice(VALUES) if type_ == "ok" else None, **more)
-    if asked.f == "cas" and type_ == "ok" and rng.random() < 0.5:
+    if argument.f == "cas" and type_ == "ok" and rng.random() < 0.5:
         more["actual"] = rng.choice(VALUES)
-    return event(index, type_, asked.f, asked.value, **more)
+    return event(index, type_, argument.f, argument.value, **more)
 
 
 @given(st.integers(0, 2**32))
@@ -139,11 +146,11 @@ def test_registers_keep_their_verdicts(seed: int) -> None:
     text = b"".join(jepsen_edn(before))
     after, format_ = load(text, "cas-register")
     assert format_ == "jepsen-edn"
-    verdicts = [judged(history) for history in (before, after)]
+    verdicts = [verdict_of_bytes(history) for history in (before, after)]
     assert verdicts[0] == verdicts[1], text.decode()
 
 
-def judged(history: History) -> str:
+def verdict_of_bytes(history: History) -> str:
     try:
         return check(history, "cas-register").verdict
     except HistoryError as error:
@@ -151,7 +158,7 @@ def judged(history: History) -> str:
 
 
 @given(st.integers(0, 2**32))
-def test_transactions_come_back_as_they_were(seed: int) -> None:
+def test_transactions_survive_a_round_trip(seed: int) -> None:
     rng = random.Random(seed)
     value = [[rng.choice(("append", "r")), rng.choice("xyz"), rng.randrange(9)] for _ in range(rng.randrange(1, 5))]
     before = [event(0, "invoke", "txn", value), event(1, rng.choice(("ok", "info", "fail")), "txn", value)]

@@ -14,14 +14,13 @@ Keyed = list[tuple[str | None, Any]]
 
 
 def history(*operations: str) -> bytes:
-    """Of words like `write [7 1]`, `fail:write [7 1]`, or `read [7 nil] -> [7 1]` where the response is another
-    value."""
+    """Builds EDN from steps such as `write [7 1]`, `fail:write [7 1]` or `read [7 nil] -> [7 1]`."""
     lines = []
     for process, operation in enumerate(operations):
         name, _, value = operation.partition(" ")
         type_, _, f = name.rpartition(":")
-        invoked, _, answered = value.partition(" -> ")
-        for each, held in (("invoke", invoked), (type_ or "ok", answered or invoked)):
+        invoked, _, response_value = value.partition(" -> ")
+        for each, held in (("invoke", invoked), (type_ or "ok", response_value or invoked)):
             lines.append(f"{{:process {process}, :type :{each}, :f :{f}, :value {held}}}")
     return "\n".join(lines).encode()
 
@@ -105,16 +104,16 @@ AS_JSON = """{"process":0,"type":"invoke","f":"write","value":[1,5],"index":0,"t
     [(TWO_KEYS, "jepsen-log"), (AS_JSON, "raftstorm"), (AS_JSON.replace('"time"', '"at"'), "jepsen-json")],
 )
 def test_in_every_format(text: str, format: str) -> None:
-    found, told = read(text.encode())
-    assert (told, [each.key for each in found.operations]) == (format, ["1", "2", "1"])
+    found, reported = read(text.encode())
+    assert (reported, [each.key for each in found.operations]) == (format, ["1", "2", "1"])
     assert check(found, "register").verdict == "valid"
 
 
 def test_keys_are_inferred_from_cas_in_native_lines() -> None:
     swap = AS_JSON.replace('"read","value":[1,null]', '"cas","value":[1,[5,7]]')
     swap = swap.replace('"read","value":[1,5]', '"cas","value":[1,[5,7]]')
-    found, told = read(swap.encode())
-    assert (told, [each.key for each in found.operations]) == ("raftstorm", ["1", "2", "1"])
+    found, reported = read(swap.encode())
+    assert (reported, [each.key for each in found.operations]) == ("raftstorm", ["1", "2", "1"])
     assert check(found, "cas-register").verdict == "valid"
     alone = "".join(f"{line}\n" for line in swap.splitlines()[4:]).replace('"index":4', '"index":0')
     with pytest.raises(HistoryError, match="--keyed or --no-keys"):

@@ -17,12 +17,12 @@ def event(**fields: Any) -> bytes:
     return b"{" + b" ".join(f":{name} {value}".encode() for name, value in fields.items()) + b"}\n"
 
 
-def pairs(value: str, answer: str) -> bytes:
+def pairs(value: str, response: str) -> bytes:
     """A read that is invoked with `value` and answered with `response`, and a write of [7 8]."""
     common = {"process": 0, "f": ":read"}
     return (
         event(type=":invoke", value=value, **common)
-        + event(type=":ok", value=answer, **common)
+        + event(type=":ok", value=response, **common)
         + event(process=1, type=":invoke", f=":write", value="[7 8]")
     )
 
@@ -68,7 +68,7 @@ def test_keys_inside_values(data: bytes, found: list[tuple[str | None, Any]]) ->
     assert keys_and_values(read(data, "jepsen-edn")[0]) == found
 
 
-def test_two_keys_of_one_name() -> None:
+def test_distinct_keys_with_one_name_are_rejected() -> None:
     with pytest.raises(HistoryError, match="line 3: the keys '1' and 1 differ but have the same name"):
         read(pairs("[1 nil]", "[1 1]").replace(b"[7 8]", b'["1" 8]'), "jepsen-edn")
 
@@ -98,7 +98,7 @@ def test_order_and_times(
         assert [each.time for each in history.events] == times
 
 
-ALONE = b"""{:type :ok, :process 0, :value [[:append :x 1]]}
+COMPLETIONS_ONLY = b"""{:type :ok, :process 0, :value [[:append :x 1]]}
 {:type :info, :process 1, :value [[:append :x 2] [:r :x]]}
 {:type :ok, :process 0, :value [[:r :x [1]]]}
 """
@@ -109,21 +109,24 @@ def spans(history: History) -> list[tuple[int, int, int]]:
 
 
 def test_completions_only() -> None:
-    history, _ = read(ALONE)
+    history, _ = read(COMPLETIONS_ONLY)
     assert spans(history) == [(0, 0, 2), (1, 1, PENDING), (0, 3, 5)]
     assert [each.value for each in history.events][:2] == [[["append", "x", 1]], [["append", "x", 2], ["r", "x", None]]]
     assert history.events[3].value == [["r", "x", None]]
 
 
 def test_completions_without_processes_overlap() -> None:
-    history, _ = read(ALONE.replace(b":process 0, ", b"").replace(b":process 1, ", b""))
+    history, _ = read(COMPLETIONS_ONLY.replace(b":process 0, ", b"").replace(b":process 1, ", b""))
     assert spans(history) == [(0, 0, 3), (1, 1, PENDING), (2, 2, 5)]
 
 
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (ALONE.replace(b":process 0, ", b"", 1), "line 1: the event has no 'process' field, although others do"),
+        (
+            COMPLETIONS_ONLY.replace(b":process 0, ", b"", 1),
+            "line 1: the event has no 'process' field, although others do",
+        ),
         (b"{:type :invoke :value [[:r :x nil]]}\n" * 2, "line 2: a 'process' field is needed"),
         (b"{:type :ok :process [] :value [[:r :x nil]]}", r"line 1: process \[\] is neither an integer nor a name"),
         (b"{:type :ok :value [[:append :x]]}", r"line 1: \[\['append', 'x'\]\] is not a list of \[:append k v\]"),
@@ -145,7 +148,7 @@ LONG_FORK = b"""{:process 0, :type :invoke, :f :write, :value [[:w 0 1]]}
 {:process 3, :type :ok, :f :read, :value [[:r 1 1] [:r 0 nil]]}
 """
 START = {"multi-register": {"0": None, "1": None}}
-OF_NOBODY = b"""{:index 0, :type :invoke, :value [[:append x 1]]}
+NO_PROCESS = b"""{:index 0, :type :invoke, :value [[:append x 1]]}
 {:index 1, :type :ok, :value [[:append x 1]]}
 {:index 2, :type :invoke, :value [[:r x nil]]}
 {:index 3, :type :ok, :value [[:r x []]]}
@@ -153,7 +156,7 @@ OF_NOBODY = b"""{:index 0, :type :invoke, :value [[:append x 1]]}
 
 
 @pytest.mark.parametrize(
-    ("data", "model"), [(LONG_FORK, "rw-register"), (LONG_FORK, "multi-register"), (OF_NOBODY, "list-append")]
+    ("data", "model"), [(LONG_FORK, "rw-register"), (LONG_FORK, "multi-register"), (NO_PROCESS, "list-append")]
 )
 def test_transactions_with_any_name_or_no_process(data: bytes, model: str) -> None:
     assert check_bytes(data, model, ignore_nil_reads=False, initial=START.get(model)).verdict == "invalid"
@@ -181,3 +184,8 @@ def test_events_grouped_by_client() -> None:
     assert check_bytes(by_client(1000, 2000, 10, 20), "register", initial=0, order="lines").verdict == "invalid"
     assert check_bytes(by_client(10, 20, 1000, 2000), "register", initial=0).verdict == "invalid"
     assert check_bytes(by_client(10, 20, 15, 30), "register", initial=7).verdict == "invalid"  # both orders agree
+
+
+def test_event_types_may_be_upper_case() -> None:
+    lines = [f'{{"process": 0, "type": "{type_}", "f": "write", "value": 1}}\n' for type_ in ("INVOKE", "OK")]
+    assert read("".join(lines).encode())[0].operations[0].outcome == "ok"

@@ -1,4 +1,4 @@
-"""Histories for tests: written down call by call, or by playing an object to clients that overlap."""
+"""Builds histories for tests, either call by call or by simulating concurrent clients of an object."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ class Call(NamedTuple):
     key: str | None = None
 
 
-class Answer(NamedTuple):
-    """What comes of the process's open call. `value` None: what it was called with."""
+class Completion(NamedTuple):
+    """The completion of a process's open call. A `value` of None repeats the argument."""
 
     process: int
     type: EventType
@@ -28,28 +28,28 @@ class Answer(NamedTuple):
     fields: dict[str, Any] = {}  # noqa: RUF012 (never changed)
 
 
-Step = Call | Answer
+Step = Call | Completion
 
 
 def call(process: int, f: str, value: Any = None, key: str | None = None) -> Call:
     return Call(process, f, value, key)
 
 
-def ok(process: int, value: Any = None, **fields: Any) -> Answer:
-    return Answer(process, EventType.OK, value, fields)
+def ok(process: int, value: Any = None, **fields: Any) -> Completion:
+    return Completion(process, EventType.OK, value, fields)
 
 
-def fail(process: int, error: str = "refused") -> Answer:
-    return Answer(process, EventType.FAIL, None, {"error": error})
+def fail(process: int, error: str = "refused") -> Completion:
+    return Completion(process, EventType.FAIL, None, {"error": error})
 
 
-def info(process: int, error: str = "timeout") -> Answer:
-    return Answer(process, EventType.INFO, None, {"error": error})
+def info(process: int, error: str = "timeout") -> Completion:
+    return Completion(process, EventType.INFO, None, {"error": error})
 
 
-def did(process: int, f: str, value: Any = None, answer: Any = None, key: str | None = None) -> list[Step]:
-    """A call and its response, with nothing between."""
-    return [call(process, f, value, key), ok(process, answer)]
+def completed(process: int, f: str, value: Any = None, response: Any = None, key: str | None = None) -> list[Step]:
+    """Returns a call that is immediately followed by its response."""
+    return [call(process, f, value, key), ok(process, response)]
 
 
 def lost(process: int, f: str, value: Any = None, key: str | None = None) -> list[Step]:
@@ -62,20 +62,20 @@ def history(*steps: Step | Sequence[Step], step_ns: int = 1_000_000) -> History:
     events: list[Event] = []
     open_calls: dict[int, Call] = {}
     for step in _flat(steps):
-        place = {"index": len(events), "time": len(events) * step_ns, "process": step.process}
+        position = {"index": len(events), "time": len(events) * step_ns, "process": step.process}
         if isinstance(step, Call):
             open_calls[step.process] = step
-            events.append(Event(**place, type=EventType.INVOKE, f=step.f, key=step.key, value=step.value))
+            events.append(Event(**position, type=EventType.INVOKE, f=step.f, key=step.key, value=step.value))
         else:
             of = open_calls.pop(step.process)
             value = of.value if step.value is None else step.value
-            events.append(Event(**place, type=step.type, f=of.f, key=of.key, value=value, **step.fields))
+            events.append(Event(**position, type=step.type, f=of.f, key=of.key, value=value, **step.fields))
     return History(events)
 
 
 def _flat(steps: Iterable[Step | Sequence[Step]]) -> Iterable[Step]:
     for step in steps:
-        if isinstance(step, Call | Answer):
+        if isinstance(step, Call | Completion):
             yield step
         else:
             yield from step
@@ -90,17 +90,17 @@ def kinds(result: Result) -> list[str]:
 
 
 class Failed(Exception):
-    """The object says no: the operation did not happen."""
+    """Raised when the object rejects an operation."""
 
 
-class Played(Protocol):
-    """An object that does one thing at a time."""
+class SimulatedObject(Protocol):
+    """A sequential object for `simulate`."""
 
-    def propose(self, dice: Random, process: int) -> Call:
-        """What the process does next."""
+    def propose(self, rng: Random, process: int) -> Call:
+        """Chooses the process's next operation."""
 
     def apply(self, call: Call) -> Any:
-        """Does it, and returns the response. Raises Failed where it is refused."""
+        """Applies an operation and returns its response. Raises Failed."""
 
 
 class _Open(NamedTuple):
@@ -109,39 +109,40 @@ class _Open(NamedTuple):
     """Empty until it took effect; then one response, or a Failed."""
 
 
-def play(make: Callable[[], Played], dice: Random, *, steps: int, processes: int = 3, unknown: float = 0.2) -> History:
-    """A history that an object of this kind explains: each operation takes effect at one moment between its call and
-    its response; of those whose responses are lost, some take effect by then, some later, some never."""
+def simulate(
+    make: Callable[[], SimulatedObject], rng: Random, *, steps: int, processes: int = 3, unknown: float = 0.2
+) -> History:
+    """Simulates a linearizable history. Operations whose response is lost take effect on time, late or never."""
     played, recorded = make(), list[Step]()
     open_calls: dict[int, _Open] = {}
     late: list[_Open] = []
     names = list(range(processes))
     for _ in range(steps):
-        thread = dice.randrange(processes)
+        thread = rng.randrange(processes)
         process = names[thread]
-        if late and dice.random() < 0.2:
-            _take_effect(played, late.pop(dice.randrange(len(late))))
+        if late and rng.random() < 0.2:
+            _take_effect(played, late.pop(rng.randrange(len(late))))
         elif process not in open_calls:
-            open_calls[process] = _Open(played.propose(dice, process), [])
+            open_calls[process] = _Open(played.propose(rng, process), [])
             recorded.append(open_calls[process].call)
-        elif not open_calls[process].effect and dice.random() < 0.6:
+        elif not open_calls[process].effect and rng.random() < 0.6:
             _take_effect(played, open_calls[process])
-        elif dice.random() < unknown:
+        elif rng.random() < unknown:
             late += [open_calls[process]] if not open_calls[process].effect else []
             recorded.append(info(process))
             del open_calls[process]
             names[thread] += processes
         elif open_calls[process].effect:
-            recorded.append(_answer(process, open_calls.pop(process).effect[0]))
+            recorded.append(_complete(process, open_calls.pop(process).effect[0]))
     return history(recorded)
 
 
-def _take_effect(played: Played, one: _Open) -> None:
+def _take_effect(played: SimulatedObject, one: _Open) -> None:
     try:
         one.effect.append(played.apply(one.call))
     except Failed as refused:
         one.effect.append(refused)
 
 
-def _answer(process: int, effect: Any) -> Answer:
+def _complete(process: int, effect: Any) -> Completion:
     return fail(process, str(effect)) if isinstance(effect, Failed) else ok(process, effect)

@@ -1,4 +1,4 @@
-"""Availability, recovery and clients' own bugs: tables with times in seconds."""
+"""Tests availability, recovery times and client exceptions. Times are in seconds."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import call, check, did, history, info, kinds
+from tests.checkers.invariants.histories import call, check, completed, history, info, kinds
 
 Row = tuple[float, float | None, str, str]
-"""When it was called and answered (seconds), its f, and what came of it; the error follows a colon."""
+"""(invocation time, completion time, f, outcome). An error follows the outcome after a colon."""
 
 
 def timed(rows: list[Row], faults: list[tuple[float, str, str, str]] = []) -> History:  # noqa: B006 (never changed)
-    """Each operation by a process of its own. Faults: when, fault's id, kind, and begin or end; "heal" heals all."""
+    """Builds a history with one process per operation. A fault is (time, id, kind, action)."""
     marks: list[tuple[float, int, dict[str, Any]]] = []
-    for process, (called, answered, f, outcome) in enumerate(rows):
+    for process, (called, response_value, f, outcome) in enumerate(rows):
         kind, _, error = outcome.partition(":")
         marks.append((called, 1, {"process": process, "type": EventType.INVOKE, "f": f}))
-        if answered is not None:
+        if response_value is not None:
             fields = {"error": error or None, "node": f"n{process % 2}"}
-            marks.append((answered, 0, {"process": process, "type": EventType(kind), "f": f, **fields}))
+            marks.append((response_value, 0, {"process": process, "type": EventType(kind), "f": f, **fields}))
     for when, fault, kind, action in faults:
         value = {"action": action, "kind": kind}
         fields = {"process": NEMESIS, "f": kind, "value": value, "fault": None if kind == "heal" else fault}
@@ -50,16 +50,16 @@ def steady(begin: float, end: float, f: str = "write", outcome: str = "ok", ever
     [
         ([], None, (0, 0)),
         (steady(0, 10), 1.0, (0.05, None)),
-        # From the first call that was in vain to the next that was served.
+        # From the first failed call to the next success.
         ([*steady(0, 2), *steady(2, 5, outcome="info:timeout"), *steady(5, 10)], 0.7, (3.05, 2.0)),
-        # Nobody asked: no gap.
+        # An idle period is not an outage.
         ([*steady(0, 2), *steady(50, 52)], 1.0, (0.05, None)),
-        # Nobody asked for a while, and then for a while in vain.
+        # An idle period followed by failures.
         ([*steady(0, 2), *steady(50, 51, outcome="fail:refused"), *steady(51, 52)], 0.75, (1.05, 50.0)),
-        # To the end.
+        # An outage that lasts to the end.
         ([*steady(0, 2), *steady(2, 4, outcome="info:timeout")], 0.5, (1.95, 2.0)),
         (steady(0, 2, outcome="info:timeout"), 0.0, (1.95, 0.0)),
-        # A refusal that is a response.
+        # A rejection counts as served.
         (steady(0, 2, f="acquire", outcome="fail:held"), 1.0, (0.05, None)),
     ],
 )
@@ -145,7 +145,7 @@ def test_other_faults_meanwhile(faults: Any, lifted: float | None, meanwhile: li
         (Availability(max_recovery_s=1.5), timed(cut(), CUT), []),
         (Availability(max_recovery_s=1.0), timed(cut(), CUT), ["slow-recovery"]),
         (Availability(max_recovery_s=1.0), timed(cut(), [*CUT, (5.0, "f2", "kill", "begin")]), []),
-        # Nothing was served again: that counts only if somebody asked for long enough.
+        # Nothing was served again: that counts only if clients kept trying for long enough.
         (Availability(max_recovery_s=1.0), timed(steady(0, 9, outcome="info:timeout"), CUT), ["slow-recovery"]),
         (Availability(max_recovery_s=5.0), timed(steady(0, 9, outcome="info:timeout"), CUT), []),
         (Availability(max_recovery_s=1.0), timed(steady(0, 9, "read"), CUT), []),
@@ -166,7 +166,7 @@ def test_slow_recovery_text() -> None:
 
 def test_client_exceptions_make_the_run_unknown() -> None:
     steps = [
-        did(0, "read", answer=1),
+        completed(0, "read", response=1),
         [call(0, "write", 1), info(0, "exception: KeyError: 'k4'")],
         [call(5, "cas", [1, 2]), info(5, "exception: KeyError: 'k5'")],
         [call(6, "write", 1), info(6, "exception: ValueError")],
@@ -185,4 +185,4 @@ def test_client_exceptions_make_the_run_unknown() -> None:
 
 
 def test_clients_without_exceptions() -> None:
-    assert check(UnhandledExceptions(), history(did(0, "read", answer=1))).verdict is Verdict.VALID
+    assert check(UnhandledExceptions(), history(completed(0, "read", response=1))).verdict is Verdict.VALID

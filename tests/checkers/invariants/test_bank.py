@@ -1,4 +1,4 @@
-"""Bank: examples, against every choice of transfers, and with banks simulated for clients."""
+"""Tests the bank checker on examples, and against every subset of transfers in simulated histories."""
 
 from __future__ import annotations
 
@@ -15,7 +15,19 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import Bank
 from raftstorm.checkers.invariants.subset_sum import Change, Undecided, find_subset
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, Failed, call, check, did, fail, history, kinds, lost, ok, play
+from tests.checkers.invariants.histories import (
+    Call,
+    Failed,
+    call,
+    check,
+    completed,
+    fail,
+    history,
+    kinds,
+    lost,
+    ok,
+    simulate,
+)
 from tests.dice import randoms
 
 INITIAL = {"a": 5, "b": 5, "c": 0}
@@ -26,11 +38,11 @@ def moved(source: str, target: str, amount: int) -> dict[str, Any]:
 
 
 def transfer(process: int, source: str, target: str, amount: int) -> Any:
-    return did(process, "transfer", moved(source, target, amount))
+    return completed(process, "transfer", moved(source, target, amount))
 
 
 def read(process: int, a: Any, b: Any, c: Any) -> Any:
-    return did(process, "read", answer={"a": a, "b": b, "c": c})
+    return completed(process, "read", response={"a": a, "b": b, "c": c})
 
 
 @pytest.mark.parametrize(
@@ -44,8 +56,8 @@ def read(process: int, a: Any, b: Any, c: Any) -> Any:
         ([read(1, 5, 4, 1)], ["no-snapshot"]),
         ([transfer(0, "a", "b", 6), read(1, -1, 11, 0)], ["negative-balance"]),
         ([read(1, 5, 5, None)], ["not-balances"]),
-        ([did(1, "read", answer={"a": 5, "b": 5})], ["other-accounts"]),
-        ([did(1, "read", answer=[5, 5, 0])], ["not-balances"]),
+        ([completed(1, "read", response={"a": 5, "b": 5})], ["other-accounts"]),
+        ([completed(1, "read", response=[5, 5, 0])], ["not-balances"]),
         # A transfer that overlaps the read counts or not, but as a whole.
         ([call(0, "transfer", moved("a", "b", 3)), read(1, 5, 5, 0), read(1, 2, 8, 0), ok(0)], []),
         ([call(1, "read"), transfer(0, "a", "b", 3), ok(1, {"a": 5, "b": 5, "c": 0})], []),
@@ -73,7 +85,11 @@ def test_examples(steps: Any, found: list[str]) -> None:
         (Bank(total=10), [read(0, 5, 6, -1)], ["negative-balance"]),
         (Bank(total=10, negative_allowed=True), [read(0, 5, 6, -1)], []),
         (Bank(initial=INITIAL, linearizable=False), [transfer(0, "a", "b", 3), read(1, 5, 5, 0)], []),
-        (Bank(), [did(0, "read", answer={"a": 1}, key="x"), did(0, "read", answer={"b": 2}, key="y")], []),
+        (
+            Bank(),
+            [completed(0, "read", response={"a": 1}, key="x"), completed(0, "read", response={"b": 2}, key="y")],
+            [],
+        ),
     ],
 )
 def test_initial_total_and_balances(bank: Bank, steps: Any, found: list[str]) -> None:
@@ -85,9 +101,8 @@ def test_a_bank_that_was_never_read_is_unknown() -> None:
 
 
 def test_an_abandoned_search_is_unknown() -> None:
-    """Subsets of many amounts that nearly fit."""
     many = [lost(process, "transfer", moved("a", "b", 2 * process)) for process in range(1, 40)]
-    steps = [*many, did(99, "read", answer={"a": -1, "b": 1})]
+    steps = [*many, completed(99, "read", response={"a": -1, "b": 1})]
     bank = Bank(initial={"a": 0, "b": 0}, negative_allowed=True)
     result = check(bank, history(*steps))
     assert (result.verdict, result.details["snapshots_undecided"]) == (Verdict.UNKNOWN, 1)
@@ -109,11 +124,11 @@ class Accounts:
     def __init__(self) -> None:
         self.balances = dict(INITIAL)
 
-    def propose(self, dice: Random, process: int) -> Call:
-        if dice.random() < 0.4:
+    def propose(self, rng: Random, process: int) -> Call:
+        if rng.random() < 0.4:
             return call(process, "read")
-        source, target = dice.sample(sorted(INITIAL), 2)
-        return call(process, "transfer", moved(source, target, dice.randrange(1, 4)))
+        source, target = rng.sample(sorted(INITIAL), 2)
+        return call(process, "transfer", moved(source, target, rng.randrange(1, 4)))
 
     def apply(self, one: Call) -> Any:
         if one.f == "read":
@@ -125,16 +140,16 @@ class Accounts:
         return None
 
 
-def changed(recorded: History, dice: Random) -> History:
-    """In one read, some money is on another account."""
-    answers = [e.index for e in recorded.events if e.f == "read" and e.type is EventType.OK]
-    if not answers:
+def corrupt(recorded: History, rng: Random) -> History:
+    """Moves some money between accounts in one read."""
+    responses = [e.index for e in recorded.events if e.f == "read" and e.type is EventType.OK]
+    if not responses:
         return recorded
-    index, events = dice.choice(answers), list(recorded.events)
-    source, target = dice.sample(sorted(INITIAL), 2)
+    index, events = rng.choice(responses), list(recorded.events)
+    source, target = rng.sample(sorted(INITIAL), 2)
     new = dict(events[index].value)
     new[source] -= 1
-    new[target] += dice.choice([1, 1, 1, 2])
+    new[target] += rng.choice([1, 1, 1, 2])
     events[index] = msgspec.structs.replace(events[index], value=new)
     return History(events)
 
@@ -155,10 +170,10 @@ def explained(read: Operation, operations: list[Operation]) -> bool:
     return False
 
 
-def against_every_choice(dice: Random) -> None:
-    played = play(Accounts, dice, steps=dice.randrange(50))
+def against_every_choice(rng: Random) -> None:
+    played = simulate(Accounts, rng, steps=rng.randrange(50))
     assert check(Bank(initial=INITIAL), played).verdict is not Verdict.INVALID
-    mutated = changed(played, dice)
+    mutated = corrupt(played, rng)
     reads = [op for op in mutated.operations if op.f == "read" and op.outcome is EventType.OK]
     right = all(explained(read, list(mutated.operations)) for read in reads)
     assert (check(Bank(initial=INITIAL), mutated).verdict is not Verdict.INVALID) is right
@@ -166,5 +181,5 @@ def against_every_choice(dice: Random) -> None:
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_every_choice(dice: Random) -> None:
-    against_every_choice(dice)
+def test_against_every_choice(rng: Random) -> None:
+    against_every_choice(rng)

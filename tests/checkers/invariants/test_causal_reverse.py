@@ -1,4 +1,4 @@
-"""Causal reverse: examples, against looking at all pairs, and with sets simulated for clients."""
+"""Tests the causal-reverse checker on examples, and against comparing all pairs of inserts."""
 
 from __future__ import annotations
 
@@ -12,17 +12,19 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants import CausalReverse
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import call, check, did, fail, history, kinds, lost, ok, play
-from tests.checkers.invariants.test_set_full import Set, add, changed, read, remove
+from tests.checkers.invariants.histories import call, check, completed, fail, history, kinds, lost, ok, simulate
+from tests.checkers.invariants.test_set_full import Set, add, corrupt, read, remove
 from tests.dice import randoms
 
 
 def insert(process: int, key: str) -> Any:
-    return did(process, "txn", [["w", key, 1]])
+    return completed(process, "txn", [["w", key, 1]])
 
 
 def group(process: int, **seen: Any) -> Any:
-    return did(process, "txn", [["r", key, None] for key in seen], [["r", key, what] for key, what in seen.items()])
+    return completed(
+        process, "txn", [["r", key, None] for key in seen], [["r", key, what] for key, what in seen.items()]
+    )
 
 
 @pytest.mark.parametrize(
@@ -40,7 +42,7 @@ def group(process: int, **seen: Any) -> Any:
         ([add(0, 1), add(1, 2), add(0, 3), read(2, 3, 1)], ["causal-reverse"]),
         ([add(0, 1), remove(0, 1), add(1, 2), read(2, 2)], []),
         ([add(0, "a"), add(0, 2.5), read(2, 2.5)], ["causal-reverse"]),
-        # Groups: only what was asked for can be missed.
+        # Groups: only requested keys can be missed.
         ([insert(0, "x"), insert(1, "y"), group(2, x=1, y=1)], []),
         ([insert(0, "x"), insert(1, "y"), group(2, x=None, y=1)], ["causal-reverse"]),
         ([insert(0, "x"), insert(1, "y"), group(2, y=1, z=None)], []),
@@ -53,7 +55,11 @@ def test_examples(steps: Any, found: list[str]) -> None:
 
 
 def test_each_key_is_a_set_of_its_own() -> None:
-    steps = [did(0, "add", 1, key="x"), did(0, "add", 2, key="y"), did(0, "read", answer=[2], key="y")]
+    steps = [
+        completed(0, "add", 1, key="x"),
+        completed(0, "add", 2, key="y"),
+        completed(0, "read", response=[2], key="y"),
+    ]
     assert check(CausalReverse(), history(*steps)).verdict is Verdict.VALID
 
 
@@ -89,15 +95,15 @@ def reversed_in_a_pair(operations: list[Operation]) -> bool:
     )
 
 
-def against_all_pairs(dice: Random) -> None:
-    played = play(lambda: Set(removes=False), dice, steps=dice.randrange(45))
+def against_all_pairs(rng: Random) -> None:
+    played = simulate(lambda: Set(removes=False), rng, steps=rng.randrange(45))
     assert check(CausalReverse(), played).verdict is not Verdict.INVALID
-    mutated = changed(played, dice)
+    mutated = corrupt(played, rng)
     found = check(CausalReverse(), mutated).verdict is Verdict.INVALID
     assert found is reversed_in_a_pair(list(mutated.operations))
 
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_all_pairs(dice: Random) -> None:
-    against_all_pairs(dice)
+def test_against_all_pairs(rng: Random) -> None:
+    against_all_pairs(rng)

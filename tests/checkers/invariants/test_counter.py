@@ -1,4 +1,4 @@
-"""Counter: examples, against every choice of the adds that may count, and with counters simulated for clients."""
+"""Tests the counter bounds on examples, and against every subset of adds in simulated histories."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import CounterBounds
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, call, check, did, fail, history, kinds, lost, ok, play
+from tests.checkers.invariants.histories import Call, call, check, completed, fail, history, kinds, lost, ok, simulate
 from tests.dice import randoms
 
 
 def add(process: int, number: int) -> Any:
-    return did(process, "add", number)
+    return completed(process, "add", number)
 
 
 def read(process: int, number: Any) -> Any:
-    return did(process, "read", answer=number)
+    return completed(process, "read", response=number)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,14 @@ def read(process: int, number: Any) -> Any:
         ([call(0, "add", 5), fail(0), read(1, 5)], ["counter-too-high"]),
         ([call(0, "add", -5), fail(0), read(1, -5)], ["counter-too-low"]),
         # Each key is a counter of its own.
-        ([did(0, "add", 5, key="x"), did(1, "read", answer=0, key="y"), did(1, "read", answer=5, key="x")], []),
+        (
+            [
+                completed(0, "add", 5, key="x"),
+                completed(1, "read", response=0, key="y"),
+                completed(1, "read", response=5, key="x"),
+            ],
+            [],
+        ),
         ([read(0, "5")], ["not-a-number"]),
         ([read(0, True)], ["not-a-number"]),
     ],
@@ -64,7 +71,7 @@ def test_a_counter_that_was_never_read_is_unknown() -> None:
 
 
 def test_only_the_adds_that_are_needed_are_shown() -> None:
-    """Two of the three are more than was read; the unknown subtraction is why two are needed."""
+    """Because of the indeterminate subtraction, two of the three adds are needed to exceed the read."""
     steps = [add(0, 3), lost(9, "add", -2), add(0, 1), add(0, 2), read(1, 2)]
     (anomaly,) = check(CounterBounds(), history(*steps)).anomalies
     assert anomaly.operations == [0, 2, 6, 8]
@@ -72,7 +79,7 @@ def test_only_the_adds_that_are_needed_are_shown() -> None:
 
 
 def explained(read: Operation, operations: list[Operation]) -> bool:
-    """Whether some choice of the adds that may count, with those that must, makes what was read."""
+    """Returns True if the required adds plus some subset of the optional ones give the value read."""
     adds = [op for op in operations if op.f == "add" and op.outcome is not EventType.FAIL]
     must = sum(op.value for op in adds if op.returned < read.invoked)
     may = [op.value for op in adds if op.returned > read.invoked and op.invoked < read.returned]
@@ -80,34 +87,34 @@ def explained(read: Operation, operations: list[Operation]) -> bool:
 
 
 class Counter:
-    """Counts by one, so that every number between its bounds can be made."""
+    """Counts in steps of one, so every value between the bounds is reachable."""
 
     def __init__(self) -> None:
         self.stands = 0
 
-    def propose(self, dice: Random, process: int) -> Call:
-        return call(process, "read") if dice.random() < 0.4 else call(process, "add", dice.choice([1, 1, -1]))
+    def propose(self, rng: Random, process: int) -> Call:
+        return call(process, "read") if rng.random() < 0.4 else call(process, "add", rng.choice([1, 1, -1]))
 
     def apply(self, one: Call) -> Any:
         self.stands += one.value or 0
         return self.stands if one.f == "read" else None
 
 
-def changed(recorded: History, dice: Random) -> History:
-    """One read sees another number."""
-    answers = [e.index for e in recorded.events if e.f == "read" and e.type is EventType.OK]
-    if not answers:
+def corrupt(recorded: History, rng: Random) -> History:
+    """Changes the result of one read."""
+    responses = [e.index for e in recorded.events if e.f == "read" and e.type is EventType.OK]
+    if not responses:
         return recorded
-    index = dice.choice(answers)
+    index = rng.choice(responses)
     events = list(recorded.events)
-    events[index] = msgspec.structs.replace(events[index], value=events[index].value + dice.choice([-3, -2, -1, 1, 2]))
+    events[index] = msgspec.structs.replace(events[index], value=events[index].value + rng.choice([-3, -2, -1, 1, 2]))
     return History(events)
 
 
-def against_every_choice(dice: Random) -> None:
-    played = play(Counter, dice, steps=dice.randrange(40))
+def against_every_choice(rng: Random) -> None:
+    played = simulate(Counter, rng, steps=rng.randrange(40))
     assert check(CounterBounds(), played).verdict is not Verdict.INVALID
-    mutated = changed(played, dice)
+    mutated = corrupt(played, rng)
     reads = [op for op in mutated.operations if op.f == "read" and op.outcome is EventType.OK]
     right = all(explained(read, list(mutated.operations)) for read in reads)
     assert (check(CounterBounds(), mutated).verdict is not Verdict.INVALID) is right
@@ -115,5 +122,5 @@ def against_every_choice(dice: Random) -> None:
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_every_choice(dice: Random) -> None:
-    against_every_choice(dice)
+def test_against_every_choice(rng: Random) -> None:
+    against_every_choice(rng)

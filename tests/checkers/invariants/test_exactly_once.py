@@ -1,4 +1,4 @@
-"""Exactly once: examples, and with logs of requests simulated for clients that retry."""
+"""Tests the exactly-once checker on examples, and on simulated clients that retry."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import ExactlyOnce
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, call, check, did, fail, history, kinds, lost, ok, play
+from tests.checkers.invariants.histories import Call, call, check, completed, fail, history, kinds, lost, ok, simulate
 from tests.dice import randoms
 
 
@@ -22,7 +22,7 @@ def send(process: int, request: Any, index: int | None = None) -> Any:
 
 
 def read(process: int, *requests: Any) -> Any:
-    return did(process, "read", answer=list(requests))
+    return completed(process, "read", response=list(requests))
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def read(process: int, *requests: Any) -> Any:
         ([read(1, 1), send(0, 1)], "invalid", ["never-sent"]),
         ([call(0, "send", 1), fail(0), read(1, 1)], "invalid", ["never-sent"]),
         ([call(0, "send", 1), fail(0), send(0, 1), read(1, 1)], "valid", []),
-        # A retry is told what the first attempt would have been told.
+        # A retry gets the first attempt's response.
         ([send(0, 1, 7), send(0, 1, 7), read(1, 1)], "valid", []),
         ([send(0, 1, 7), send(0, 1, 8), read(1, 1)], "invalid", ["answered-differently"]),
         ([send(0, 1, 7), send(0, 1), read(1, 1)], "valid", []),
@@ -61,18 +61,18 @@ def test_anomaly_text() -> None:
 
 
 def test_requests_under_another_name() -> None:
-    steps = [did(0, "append", 1), did(0, "get", answer=[1, 1])]
+    steps = [completed(0, "append", 1), completed(0, "get", response=[1, 1])]
     assert kinds(check(ExactlyOnce(request="append", read="get"), history(*steps))) == ["took-effect-twice"]
 
 
 class Log:
-    """`once`: it knows a request again."""
+    """A log of requests, which deduplicates them if `once` is set."""
 
     def __init__(self, once: bool) -> None:
         self.once, self.done, self.repeated = once, list[int](), False
 
-    def propose(self, dice: Random, process: int) -> Call:
-        return call(process, "read") if dice.random() < 0.4 else call(process, "send", dice.randrange(4))
+    def propose(self, rng: Random, process: int) -> Call:
+        return call(process, "read") if rng.random() < 0.4 else call(process, "send", rng.randrange(4))
 
     def apply(self, one: Call) -> Any:
         if one.f == "read":
@@ -82,12 +82,11 @@ class Log:
         return None
 
 
-def against_counting(dice: Random) -> None:
-    """Valid ones are found valid; of those where a request may take effect twice, exactly the ones where a read saw it;
-    and a request that goes missing from the last read is found, if it was known before that read began."""
-    played = play(lambda: Log(once=True), dice, steps=dice.randrange(40))
+def against_counting(rng: Random) -> None:
+    """Checks that a history is invalid exactly if a read shows a duplicate or misses a known request."""
+    played = simulate(lambda: Log(once=True), rng, steps=rng.randrange(40))
     assert check(ExactlyOnce(), played).verdict is not Verdict.INVALID
-    repeating = play(lambda: Log(once=False), dice, steps=dice.randrange(40))
+    repeating = simulate(lambda: Log(once=False), rng, steps=rng.randrange(40))
     lists = [op.value for op in repeating.operations if op.f == "read" and op.outcome is EventType.OK]
     seen_twice = any(len(set(one)) < len(one) for one in lists)
     assert (check(ExactlyOnce(), repeating).verdict is Verdict.INVALID) is seen_twice
@@ -110,5 +109,5 @@ def against_counting(dice: Random) -> None:
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_counting(dice: Random) -> None:
-    against_counting(dice)
+def test_against_counting(rng: Random) -> None:
+    against_counting(rng)

@@ -1,4 +1,4 @@
-"""Locks: examples, against every order of the operations, and with locks simulated for clients."""
+"""Tests the lock checker on examples, and against every order of the operations in simulated histories."""
 
 from __future__ import annotations
 
@@ -13,23 +13,35 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import FencedLocks
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, Failed, call, check, did, fail, history, kinds, lost, ok, play
-from tests.checkers.invariants.orders import has_order
+from tests.checkers.invariants.brute_force import has_order
+from tests.checkers.invariants.histories import (
+    Call,
+    Failed,
+    call,
+    check,
+    completed,
+    fail,
+    history,
+    kinds,
+    lost,
+    ok,
+    simulate,
+)
 from tests.dice import randoms
 
-TOLD_NOT_HELD = ["holder-told-not-held", "two-holders"]
+NOT_HELD = ["holder-told-not-held", "two-holders"]
 
 
 def acquire(process: int, token: int | None = None) -> Any:
-    return did(process, "acquire", answer=token)
+    return completed(process, "acquire", response=token)
 
 
 def release(process: int, token: int | None = None) -> Any:
-    return did(process, "release", token)
+    return completed(process, "release", token)
 
 
 def use(process: int, token: int) -> Any:
-    return did(process, "use", token)
+    return completed(process, "use", token)
 
 
 @pytest.mark.parametrize(
@@ -37,7 +49,7 @@ def use(process: int, token: int) -> Any:
     [
         ([acquire(0, 1), release(0, 1), acquire(1, 2), release(1, 2)], [], []),
         ([acquire(0), release(0), acquire(1), release(1), acquire(0)], [], []),
-        # Two at once; the second release shows that the first had believed to hold it.
+        # Two at once; the second release shows that the first still considered itself the holder.
         ([acquire(0, 1), acquire(1, 2)], ["two-holders"], []),
         ([acquire(0), acquire(1)], ["two-holders"], []),
         (
@@ -56,7 +68,7 @@ def use(process: int, token: int) -> Any:
         ([acquire(0, 1), lost(0, "release", 1), acquire(1, 2)], [], []),
         ([acquire(0), lost(0, "release"), acquire(1)], [], []),
         ([acquire(0, 1), call(0, "release", 1), fail(0), acquire(1, 2)], ["two-holders"], []),
-        # Before the response to the acquire, nobody believes anything.
+        # A hold starts only with the response to the acquire.
         ([call(0, "acquire"), acquire(1, 1), release(1, 1), ok(0, 2)], [], []),
         (
             [acquire(0, 1), release(0, 1), call(1, "acquire"), call(2, "acquire"), ok(1, 2), ok(2, 3)],
@@ -83,7 +95,7 @@ def use(process: int, token: int) -> Any:
             ["stale-token-accepted", "two-holders"],
             ["stale-token-accepted"],
         ),
-        # What the lock guards has taken a greater one already, or not yet.
+        # The guarded resource has or has not seen a greater token.
         ([acquire(0, 1), acquire(1, 2), use(0, 1), use(1, 2)], ["two-holders"], []),
         (
             [acquire(0, 1), acquire(1, 2), use(1, 2), use(0, 1)],
@@ -108,19 +120,19 @@ def test_examples(steps: Any, plain: list[str], lease: list[str]) -> None:
         ([acquire(0, 1), call(0, "acquire"), acquire(1, 2)], ["two-holders"]),
         ([acquire(0, 1), lost(2, "acquire"), acquire(1, 2)], ["two-holders"]),
         ([acquire(0, 1), release(0, 1), acquire(1, 2)], []),
-        ([acquire(0, 1), acquire(1, 2), call(0, "release", 1), fail(0, "not-held")], TOLD_NOT_HELD),
+        ([acquire(0, 1), acquire(1, 2), call(0, "release", 1), fail(0, "not-held")], NOT_HELD),
     ],
 )
-def test_locks_that_end_with_their_holders(steps: Any, released_on_crash: list[str]) -> None:
+def test_locks_released_on_crash(steps: Any, released_on_crash: list[str]) -> None:
     assert kinds(check(FencedLocks(released_on_crash=True), history(*steps))) == released_on_crash
 
 
 def test_each_key_is_a_lock_of_its_own() -> None:
-    steps = [did(0, "acquire", answer=1, key="x"), did(1, "acquire", answer=1, key="y")]
+    steps = [completed(0, "acquire", response=1, key="x"), completed(1, "acquire", response=1, key="y")]
     assert check(FencedLocks(), history(*steps)).verdict is Verdict.VALID
 
 
-def test_a_lock_that_nobody_got_is_unknown() -> None:
+def test_a_lock_that_was_never_acquired_is_unknown() -> None:
     assert check(FencedLocks(), history(call(0, "acquire"), fail(0, "held"))).verdict is Verdict.UNKNOWN
 
 
@@ -143,16 +155,16 @@ def test_anomaly_text() -> None:
 
 
 class Lock:
-    """`lease`: it runs out at times. `fenced`: it has tokens."""
+    """A lock that sometimes expires if `lease` is set, and issues tokens if `fenced` is."""
 
     def __init__(self, lease: bool, fenced: bool) -> None:
         self.lease, self.fenced = lease, fenced
         self.last, self.holder = 0, None
         self.known: dict[int, int | None] = {}
 
-    def propose(self, dice: Random, process: int) -> Call:
-        self.expire = self.lease and dice.random() < 0.2
-        if process in self.known and dice.random() < 0.8:
+    def propose(self, rng: Random, process: int) -> Call:
+        self.expire = self.lease and rng.random() < 0.2
+        if process in self.known and rng.random() < 0.8:
             token = self.known.pop(process)
             return call(process, "release", token if self.fenced else None)
         return call(process, "acquire")
@@ -173,22 +185,22 @@ class Lock:
         return None
 
 
-def changed(recorded: History, dice: Random, fenced: bool) -> History:
-    """An acquire or a release that was refused was not; or a token is another."""
+def corrupt(recorded: History, rng: Random, fenced: bool) -> History:
+    """Turns a rejected acquire or release into a success, or changes a token."""
     events = list(recorded.events)
-    places = [e.index for e in events if e.type is EventType.FAIL or (e.f == "acquire" and e.type is EventType.OK)]
-    if not places:
+    positions = [e.index for e in events if e.type is EventType.FAIL or (e.f == "acquire" and e.type is EventType.OK)]
+    if not positions:
         return recorded
-    index = dice.choice(places)
+    index = rng.choice(positions)
     old = events[index]
-    token = dice.randrange(1, 6) if fenced and old.f == "acquire" and dice.random() < 0.8 else old.value
+    token = rng.randrange(1, 6) if fenced and old.f == "acquire" and rng.random() < 0.8 else old.value
     events[index] = msgspec.structs.replace(old, type=EventType.OK, value=token, error=None)
     return History(events)
 
 
-def right(recorded: History, lease: bool) -> bool:
-    """Whether some order explains every response. State: the owner of the lock ("?": of an unknown acquire), and the
-    greatest token so far."""
+def is_linearizable(recorded: History, lease: bool) -> bool:
+    """Returns True if some order explains every response. The state is the owner ("?" if unknown) and the highest
+    token."""
 
     def apply(state: Any, op: Operation) -> tuple[bool, Any]:
         owner, greatest = state
@@ -206,18 +218,18 @@ def right(recorded: History, lease: bool) -> bool:
     return has_order([op for op in recorded.operations if op.outcome is not EventType.FAIL], (None, 0), apply)
 
 
-def against_every_order(dice: Random) -> None:
-    """What is found, no order explains. (Not the other way round: that an acquire was refused, say, proves nothing.)"""
-    lease, fenced = dice.random() < 0.5, dice.random() < 0.7
-    played = play(lambda: Lock(lease, fenced), dice, steps=dice.randrange(40))
+def against_every_order(rng: Random) -> None:
+    """Checks that every reported anomaly is real. The checker is not complete, since it ignores rejected acquires."""
+    lease, fenced = rng.random() < 0.5, rng.random() < 0.7
+    played = simulate(lambda: Lock(lease, fenced), rng, steps=rng.randrange(40))
     checker = FencedLocks(lease=lease)
     assert check(checker, played).verdict is not Verdict.INVALID
-    assert right(played, lease)
-    mutated = changed(played, dice, fenced)
-    assert check(checker, mutated).verdict is not Verdict.INVALID or not right(mutated, lease)
+    assert is_linearizable(played, lease)
+    mutated = corrupt(played, rng, fenced)
+    assert check(checker, mutated).verdict is not Verdict.INVALID or not is_linearizable(mutated, lease)
 
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_every_order(dice: Random) -> None:
-    against_every_order(dice)
+def test_against_every_order(rng: Random) -> None:
+    against_every_order(rng)

@@ -12,7 +12,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import LeaseTimes
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import call, check, did, fail, history, kinds, lost, ok
+from tests.checkers.invariants.histories import call, check, completed, fail, history, kinds, lost, ok
 from tests.dice import randoms
 
 STEP_NS = 100_000_000
@@ -21,11 +21,11 @@ EARLY = ["lease-ended-early"]
 
 
 def acquire(process: int, token: int) -> Any:
-    return did(process, "acquire", answer=token)
+    return completed(process, "acquire", response=token)
 
 
 def pause(steps: int) -> Any:
-    return [step for _ in range(steps // 2) for step in did(99, "acquire", answer=None, key="another")]
+    return [step for _ in range(steps // 2) for step in completed(99, "acquire", response=None, key="another")]
 
 
 @pytest.mark.parametrize(
@@ -34,13 +34,13 @@ def pause(steps: int) -> Any:
         ([acquire(0, 1), acquire(1, 2)], EARLY),
         ([acquire(0, 1), pause(6), acquire(1, 2)], EARLY),  # 0.9 s
         ([acquire(0, 1), pause(8), acquire(1, 2)], []),  # 1.1 s
-        ([acquire(0, 1), did(0, "release", 1), acquire(1, 2)], []),
+        ([acquire(0, 1), completed(0, "release", 1), acquire(1, 2)], []),
         ([acquire(0, 1), lost(0, "release", 1), acquire(1, 2)], []),
         ([acquire(0, 1), call(0, "release", 1), acquire(1, 2)], []),
         ([acquire(0, 1), call(0, "release", 1), fail(0, "not-held"), acquire(1, 2)], EARLY),
-        ([acquire(0, 1), did(0, "release", 7), acquire(1, 2)], EARLY),
-        ([acquire(0, 1), did(0, "release"), acquire(1, 2)], []),
-        ([acquire(0, 1), acquire(1, 2), did(0, "release", 1)], EARLY),
+        ([acquire(0, 1), completed(0, "release", 7), acquire(1, 2)], EARLY),
+        ([acquire(0, 1), completed(0, "release"), acquire(1, 2)], []),
+        ([acquire(0, 1), acquire(1, 2), completed(0, "release", 1)], EARLY),
         # The first one's response is late, and its time may have begun with the call.
         ([call(0, "acquire"), pause(10), ok(0, 1), acquire(1, 2)], []),
         # The second one's response is late, but a third had the lock after it.

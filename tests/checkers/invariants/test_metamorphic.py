@@ -1,11 +1,7 @@
-"""What must not change a verdict, for every checker of the folder: the same changes are made to histories that each
-checker's own tests draw, valid ones and broken ones.
+"""Metamorphic tests for the invariant checkers, on both valid and invalid histories.
 
-- Times: they are for people. (Limits on times are the exception, and are not set here.)
-- Operations that certainly did not happen: there may be any number more of them.
-- Names: of processes, of keys, of values as far as their order means nothing.
-- Another object beside: its operations lie between those of the first, and say nothing about it.
-- Forgetting a response: it never makes a contradiction.
+A verdict must not depend on timestamps, failed operations, the names of processes, keys and unordered values, or
+operations on another key. Dropping a response must never create an anomaly.
 """
 
 from __future__ import annotations
@@ -45,16 +41,16 @@ from tests.checkers.invariants import (
     test_set_full,
     test_total_queue,
 )
-from tests.checkers.invariants.histories import call, check, history, info, play
+from tests.checkers.invariants.histories import call, check, history, info, simulate
 from tests.checkers.invariants.test_exactly_once import Log
-from tests.checkers.invariants.test_unique_ids import made
+from tests.checkers.invariants.test_unique_ids import generated
 
 Events = list[Event]
 
 
 @dataclass(frozen=True)
 class Subject:
-    """A checker, histories for it, and another name for each value (None: its values have no names)."""
+    """A checker, a generator of its histories, and a renaming of values (None if they cannot be renamed)."""
 
     checker: Checker
     draw: Callable[[Random], History]
@@ -62,129 +58,129 @@ class Subject:
     renamed_checker: Checker | None = None
 
 
-def counters(dice: Random) -> History:
-    return test_counter.changed(play(test_counter.Counter, dice, steps=30), dice)
+def counters(rng: Random) -> History:
+    return test_counter.corrupt(simulate(test_counter.Counter, rng, steps=30), rng)
 
 
-def sets(dice: Random) -> History:
-    return test_set_full.changed(play(lambda: test_set_full.Set(dice.random() < 0.5), dice, steps=30), dice)
+def sets(rng: Random) -> History:
+    return test_set_full.corrupt(simulate(lambda: test_set_full.Set(rng.random() < 0.5), rng, steps=30), rng)
 
 
-def queues(dice: Random) -> History:
-    repeats = dice.random() < 0.3
-    return test_total_queue.without_one(play(lambda: test_total_queue.Bag(repeats), dice, steps=30), dice)
+def queues(rng: Random) -> History:
+    repeats = rng.random() < 0.3
+    return test_total_queue.without_one(simulate(lambda: test_total_queue.Bag(repeats), rng, steps=30), rng)
 
 
-def locks(dice: Random) -> History:
-    return test_fenced_locks.changed(play(lambda: test_fenced_locks.Lock(True, True), dice, steps=30), dice, True)
+def locks(rng: Random) -> History:
+    return test_fenced_locks.corrupt(simulate(lambda: test_fenced_locks.Lock(True, True), rng, steps=30), rng, True)
 
 
-def banks(dice: Random) -> History:
-    return test_bank.changed(play(test_bank.Accounts, dice, steps=30), dice)
+def banks(rng: Random) -> History:
+    return test_bank.corrupt(simulate(test_bank.Accounts, rng, steps=30), rng)
 
 
-def logs(dice: Random) -> History:
-    return play(lambda: Log(once=dice.random() < 0.5), dice, steps=30)
+def logs(rng: Random) -> History:
+    return simulate(lambda: Log(once=rng.random() < 0.5), rng, steps=30)
 
 
-def forks(dice: Random) -> History:
-    return test_long_fork.changed(play(test_long_fork.Keys, dice, steps=40), dice)
+def forks(rng: Random) -> History:
+    return test_long_fork.corrupt(simulate(test_long_fork.Keys, rng, steps=40), rng)
 
 
-def numbers(dice: Random) -> History:
-    return test_monotonic.changed(play(test_monotonic.Counters, dice, steps=30), dice)
+def numbers(rng: Random) -> History:
+    return test_monotonic.corrupt(simulate(test_monotonic.Counters, rng, steps=30), rng)
 
 
-def ids(dice: Random) -> History:
-    return history(*made(*(dice.randrange(9) for _ in range(dice.randrange(1, 6)))))
+def ids(rng: Random) -> History:
+    return history(*generated(*(rng.randrange(9) for _ in range(rng.randrange(1, 6)))))
 
 
-def raising(dice: Random) -> History:
+def raising(rng: Random) -> History:
     errors = ("timeout", "exception: KeyError: 'k4'", "exception: ValueError")
-    return history(*([call(p, "write", p), info(p, dice.choice(errors))] for p in range(dice.randrange(4))))
+    return history(*([call(p, "write", p), info(p, rng.choice(errors))] for p in range(rng.randrange(4))))
 
 
-def words(value: Any) -> Any:
-    """Numbers become words, in lists too; the order of elements means nothing."""
+def as_strings(value: Any) -> Any:
+    """Replaces numbers with strings, also inside lists."""
     if isinstance(value, list):
-        return [words(one) for one in value]
+        return [as_strings(one) for one in value]
     return f"no. {value}" if type(value) is int else value
 
 
-def thrice(value: Any) -> Any:
-    """Numbers become three times themselves."""
+def tripled(value: Any) -> Any:
+    """Multiplies numbers by three."""
     if isinstance(value, dict):
-        return {name: thrice(one) for name, one in value.items()}
+        return {name: tripled(one) for name, one in value.items()}
     return 3 * value if type(value) is int else value
 
 
-def keys_named(value: Any) -> Any:
-    """Other keys in transactions."""
+def renamed_keys(value: Any) -> Any:
+    """Renames the keys in transactions."""
     return [[f, f"key {key}", number] for f, key, number in value] if isinstance(value, list) else value
 
 
 SUBJECTS = [
-    Subject(SetFull(), sets, words),
-    Subject(SetFull(linearizable=False), sets, words),
-    Subject(CausalReverse(), sets, words),
-    Subject(CounterBounds(), counters, thrice),
-    Subject(TotalQueue(), queues, words),
-    Subject(UniqueIds(), ids, words),
-    Subject(FencedLocks(), locks, thrice),
-    Subject(FencedLocks(lease=True), locks, thrice),
-    Subject(Bank(initial=test_bank.INITIAL), banks, thrice, Bank(initial=thrice(test_bank.INITIAL))),
-    Subject(Bank(), banks, thrice),
-    Subject(ExactlyOnce(), logs, words),
-    Subject(LongFork(), forks, keys_named),
-    Subject(CausalReverse(), forks, keys_named),
-    Subject(Monotonic(), numbers, keys_named),
-    Subject(Monotonic(order="process"), numbers, keys_named),
+    Subject(SetFull(), sets, as_strings),
+    Subject(SetFull(linearizable=False), sets, as_strings),
+    Subject(CausalReverse(), sets, as_strings),
+    Subject(CounterBounds(), counters, tripled),
+    Subject(TotalQueue(), queues, as_strings),
+    Subject(UniqueIds(), ids, as_strings),
+    Subject(FencedLocks(), locks, tripled),
+    Subject(FencedLocks(lease=True), locks, tripled),
+    Subject(Bank(initial=test_bank.INITIAL), banks, tripled, Bank(initial=tripled(test_bank.INITIAL))),
+    Subject(Bank(), banks, tripled),
+    Subject(ExactlyOnce(), logs, as_strings),
+    Subject(LongFork(), forks, renamed_keys),
+    Subject(CausalReverse(), forks, renamed_keys),
+    Subject(Monotonic(), numbers, renamed_keys),
+    Subject(Monotonic(order="process"), numbers, renamed_keys),
     Subject(UnhandledExceptions(), raising),
     Subject(Availability(), sets),
 ]
 
 
-def with_other_times(subject: Subject, events: Events, dice: Random) -> Events:
+def with_other_times(subject: Subject, events: Events, rng: Random) -> Events:
     at = 0
-    times = [at := at + dice.randrange(10**10) for _ in events]
+    times = [at := at + rng.randrange(10**10) for _ in events]
     return [msgspec.structs.replace(event, time=time) for event, time in zip(events, times, strict=True)]
 
 
-def with_other_processes(subject: Subject, events: Events, dice: Random) -> Events:
+def with_other_processes(subject: Subject, events: Events, rng: Random) -> Events:
     return [msgspec.structs.replace(event, process=1000 - 7 * int(event.process)) for event in events]
 
 
-def with_another_key(subject: Subject, events: Events, dice: Random) -> Events:
+def with_another_key(subject: Subject, events: Events, rng: Random) -> Events:
     return [msgspec.structs.replace(event, key="elsewhere") for event in events]
 
 
-def with_other_values(subject: Subject, events: Events, dice: Random) -> Events:
+def with_other_values(subject: Subject, events: Events, rng: Random) -> Events:
     rename = subject.renamed or (lambda value: value)
     return [msgspec.structs.replace(event, value=rename(event.value)) for event in events]
 
 
-def with_refusals(subject: Subject, events: Events, dice: Random) -> Events:
-    """Calls like others in the history, that were refused at the door."""
+def with_failed_calls(subject: Subject, events: Events, rng: Random) -> Events:
+    """Adds failed copies of some calls."""
     changed = list(events)
-    for number in range(dice.randrange(1, 4) if events else 0):
-        like = dice.choice([event for event in events if event.type is EventType.INVOKE])
+    for number in range(rng.randrange(1, 4) if events else 0):
+        like = rng.choice([event for event in events if event.type is EventType.INVOKE])
         process = 10_001 + number
         refused = {"process": process, "type": EventType.FAIL, "error": "refused"}
-        place = dice.randrange(len(changed) + 1)
-        changed[place:place] = [
+        position = rng.randrange(len(changed) + 1)
+        changed[position:position] = [
             msgspec.structs.replace(like, process=process),
             msgspec.structs.replace(like, **refused),
         ]
     return changed
 
 
-def beside_another(subject: Subject, events: Events, dice: Random) -> Events:
-    """The same object twice, under two keys."""
+def with_second_key(subject: Subject, events: Events, rng: Random) -> Events:
+    """Interleaves the history with a copy under another key."""
     other = [msgspec.structs.replace(event, key="other", process=int(event.process) + 20_000) for event in events]
     changed = []
-    first, second = list(with_another_key(subject, events, dice)), other
+    first, second = list(with_another_key(subject, events, rng)), other
     while first or second:
-        changed.append((first if not second or (first and dice.random() < 0.5) else second).pop(0))
+        changed.append((first if not second or (first and rng.random() < 0.5) else second).pop(0))
     return changed
 
 
@@ -193,8 +189,8 @@ CHANGES = [
     with_other_processes,
     with_another_key,
     with_other_values,
-    with_refusals,
-    beside_another,
+    with_failed_calls,
+    with_second_key,
 ]
 
 
@@ -202,18 +198,18 @@ def numbered(events: Events) -> History:
     return History([msgspec.structs.replace(event, index=index) for index, event in enumerate(events)])
 
 
-def answer(checker: Checker, recorded: History) -> tuple[Verdict, list[str]]:
+def response(checker: Checker, recorded: History) -> tuple[Verdict, list[str]]:
     result = check(checker, recorded)
     return result.verdict, sorted(result.details["findings"])
 
 
-def holds(subject: Subject, change: Any, dice: Random) -> None:
-    recorded = numbered(list(subject.draw(dice).events))
-    changed = numbered(change(subject, list(recorded.events), dice))
+def holds(subject: Subject, change: Any, rng: Random) -> None:
+    recorded = numbered(list(subject.draw(rng).events))
+    changed = numbered(change(subject, list(recorded.events), rng))
     checker = subject.checker
     if change is with_other_values:
         checker = subject.renamed_checker or checker
-    assert answer(checker, changed) == answer(subject.checker, recorded)
+    assert response(checker, changed) == response(subject.checker, recorded)
 
 
 def name_of(one: Any) -> str:
@@ -222,22 +218,21 @@ def name_of(one: Any) -> str:
 
 @pytest.mark.parametrize("change", CHANGES, ids=name_of)
 @pytest.mark.parametrize("subject", SUBJECTS, ids=name_of)
-def test_verdicts_stay(subject: Subject, change: Any) -> None:
+def test_verdicts_are_unchanged(subject: Subject, change: Any) -> None:
     for seed in range(8):
         holds(subject, change, Random(seed))
 
 
-def forgets_harmlessly(subject: Subject, dice: Random) -> None:
-    """Not where reads may be stale as long as they come right in the end: then a forgotten response may be the one that
-    came right."""
+def tolerates_lost_responses(subject: Subject, rng: Random) -> None:
+    """Excludes checkers that only require convergence, where the dropped response may be the one that converged."""
     if subject.checker == SetFull(linearizable=False):
         return
-    recorded = numbered(list(subject.draw(dice).events))
-    answers = [event.index for event in recorded.events if event.type is EventType.OK]
-    if not answers or check(subject.checker, recorded).verdict is Verdict.INVALID:
+    recorded = numbered(list(subject.draw(rng).events))
+    responses = [event.index for event in recorded.events if event.type is EventType.OK]
+    if not responses or check(subject.checker, recorded).verdict is Verdict.INVALID:
         return
     events = list(recorded.events)
-    index = dice.choice(answers)
+    index = rng.choice(responses)
     events[index] = msgspec.structs.replace(events[index], type=EventType.INFO, error="timeout")
     assert check(subject.checker, History(events)).verdict is not Verdict.INVALID
 
@@ -245,7 +240,7 @@ def forgets_harmlessly(subject: Subject, dice: Random) -> None:
 @pytest.mark.parametrize("subject", SUBJECTS, ids=name_of)
 def test_dropping_a_response_never_creates_an_anomaly(subject: Subject) -> None:
     for seed in range(15):
-        forgets_harmlessly(subject, Random(seed))
+        tolerates_lost_responses(subject, Random(seed))
 
 
 @pytest.mark.slow
@@ -254,4 +249,4 @@ def test_many_changes(subject: Subject) -> None:
     for seed in range(500):
         for change in CHANGES:
             holds(subject, change, Random(seed))
-        forgets_harmlessly(subject, Random(seed))
+        tolerates_lost_responses(subject, Random(seed))

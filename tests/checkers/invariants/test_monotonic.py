@@ -1,4 +1,4 @@
-"""Numbers that only grow: examples, against every order of the reads, and with counters simulated for clients."""
+"""Tests the monotonic checker on examples, and against every order of the reads in simulated histories."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import Monotonic
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, call, check, did, history, kinds, ok, play
+from tests.checkers.invariants.histories import Call, call, check, completed, history, kinds, ok, simulate
 from tests.dice import randoms
 
 
 def read(process: int, number: Any, key: str | None = None) -> Any:
-    return did(process, "read", answer=number, key=key)
+    return completed(process, "read", response=number, key=key)
 
 
 def both(process: int, x: Any, y: Any) -> Any:
-    return did(process, "txn", [["r", "x", None], ["r", "y", None]], [["r", "x", x], ["r", "y", y]])
+    return completed(process, "txn", [["r", "x", None], ["r", "y", None]], [["r", "x", x], ["r", "y", y]])
 
 
 def two(process: int, one: str, other: str, *numbers: Any) -> Any:
     steps = [["r", one, numbers[0]], ["r", other, numbers[1]]]
-    return did(process, "txn", steps, steps)
+    return completed(process, "txn", steps, steps)
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_examples(steps: Any, real_time: list[str], process: list[str]) -> None:
     assert kinds(check(Monotonic(order="process"), recorded)) == process
 
 
-@pytest.mark.parametrize("steps", [[], [read(0, "a")], [did(0, "write", 1)]])
+@pytest.mark.parametrize("steps", [[], [read(0, "a")], [completed(0, "write", 1)]])
 def test_uninformative_histories_are_unknown(steps: Any) -> None:
     assert check(Monotonic(), history(*steps)).verdict is Verdict.UNKNOWN
 
@@ -74,17 +74,15 @@ def test_anomaly_text() -> None:
 
 
 class Counters:
-    """Three, read in pairs."""
+    """Three counters that are read in pairs."""
 
     def __init__(self) -> None:
         self.numbers = {"x": 0, "y": 0, "z": 0}
 
-    def propose(self, dice: Random, process: int) -> Call:
-        if dice.random() < 0.5:
-            return call(process, "grow", dice.choice(sorted(self.numbers)))
-        return call(
-            process, "txn", [["r", key, None] for key in dice.sample(sorted(self.numbers), dice.choice([1, 2]))]
-        )
+    def propose(self, rng: Random, process: int) -> Call:
+        if rng.random() < 0.5:
+            return call(process, "grow", rng.choice(sorted(self.numbers)))
+        return call(process, "txn", [["r", key, None] for key in rng.sample(sorted(self.numbers), rng.choice([1, 2]))])
 
     def apply(self, one: Call) -> Any:
         if one.f == "grow":
@@ -93,14 +91,14 @@ class Counters:
         return [["r", key, self.numbers[key]] for _, key, _ in one.value]
 
 
-def changed(recorded: History, dice: Random) -> History:
-    """In one read, a number is one more or less."""
-    answers = [e.index for e in recorded.events if e.f == "txn" and e.type is EventType.OK]
-    if not answers:
+def corrupt(recorded: History, rng: Random) -> History:
+    """Changes one number in one read by one."""
+    responses = [e.index for e in recorded.events if e.f == "txn" and e.type is EventType.OK]
+    if not responses:
         return recorded
-    index, events = dice.choice(answers), list(recorded.events)
+    index, events = rng.choice(responses), list(recorded.events)
     (_, key, number), *others = events[index].value
-    new = [["r", key, number + dice.choice([-1, 1, 2])], *others]
+    new = [["r", key, number + rng.choice([-1, 1, 2])], *others]
     events[index] = msgspec.structs.replace(events[index], value=new)
     return History(events)
 
@@ -120,25 +118,25 @@ def grows(reads: tuple[Operation, ...]) -> bool:
 
 
 def keeps(reads: tuple[Operation, ...], order: str) -> bool:
-    pairs = [(one, other) for place, one in enumerate(reads) for other in reads[place + 1 :]]
+    pairs = [(one, other) for position, one in enumerate(reads) for other in reads[position + 1 :]]
     if order == "process":
         return not any(one.process == other.process and other.invoked < one.invoked for one, other in pairs)
     return not any(other.returned < one.invoked for one, other in pairs)
 
 
-def against_every_order(dice: Random) -> None:
-    order = dice.choice(["process", "real-time"])
-    played = play(Counters, dice, steps=dice.randrange(34), processes=4)
+def against_every_order(rng: Random) -> None:
+    order = rng.choice(["process", "real-time"])
+    played = simulate(Counters, rng, steps=rng.randrange(34), processes=4)
     reads = [op for op in played.operations if op.f == "txn" and op.outcome is EventType.OK]
     checker = Monotonic(order=order)
     assert check(checker, played).verdict is not Verdict.INVALID
     if len(reads) <= 6:
-        mutated = changed(played, dice)
+        mutated = corrupt(played, rng)
         reads = [op for op in mutated.operations if op.f == "txn" and op.outcome is EventType.OK]
         assert (check(checker, mutated).verdict is not Verdict.INVALID) is explained(reads, order)
 
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_every_order(dice: Random) -> None:
-    against_every_order(dice)
+def test_against_every_order(rng: Random) -> None:
+    against_every_order(rng)

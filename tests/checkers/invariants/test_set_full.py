@@ -1,4 +1,4 @@
-"""Sets: examples, against every order of one element's operations, and with sets simulated for clients."""
+"""Tests the set checker on examples, and against every order of one element's operations."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import SetFull
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, call, check, did, fail, history, kinds, lost, ok, play
-from tests.checkers.invariants.orders import has_order
+from tests.checkers.invariants.brute_force import has_order
+from tests.checkers.invariants.histories import Call, call, check, completed, fail, history, kinds, lost, ok, simulate
 from tests.dice import randoms
 
 
 def add(process: int, element: Any) -> Any:
-    return did(process, "add", element)
+    return completed(process, "add", element)
 
 
 def remove(process: int, element: Any) -> Any:
-    return did(process, "remove", element)
+    return completed(process, "remove", element)
 
 
 def read(process: int, *elements: Any) -> Any:
-    return did(process, "read", answer=list(elements))
+    return completed(process, "read", response=list(elements))
 
 
-def has(process: int, element: Any, answer: bool) -> Any:
-    return did(process, "contains", element, [element, answer])
+def has(process: int, element: Any, response: bool) -> Any:
+    return completed(process, "contains", element, [element, response])
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def has(process: int, element: Any, answer: bool) -> Any:
         ([add(0, 9), lost(0, "add", 1), read(1, 9), read(1, 9)], "valid", []),
         ([add(0, 9), lost(0, "add", 1), read(1, 9), read(1, 1, 9)], "valid", []),
         ([add(0, 9), lost(0, "add", 1), read(1, 1, 9), read(1, 9)], "invalid", ["lost"]),
-        # What nobody had added by then, or certainly not.
+        # Elements that were added later, never, or by a failed add.
         ([add(0, 1), read(1, 1, 2)], "invalid", ["unexpected"]),
         ([read(1, 1), add(0, 1), read(1, 1)], "invalid", ["unexpected"]),
         ([add(0, 9), call(0, "add", 1), fail(0), read(1, 1, 9)], "invalid", ["unexpected"]),
@@ -75,7 +75,11 @@ def has(process: int, element: Any, answer: bool) -> Any:
         ([add(0, 1), has(1, 1, True), remove(0, 1), has(0, 1, True)], "invalid", ["removed-but-seen"]),
         # Each key is a set of its own.
         (
-            [did(0, "add", 1, key="x"), did(0, "read", answer=[1], key="x"), did(0, "read", answer=[], key="y")],
+            [
+                completed(0, "add", 1, key="x"),
+                completed(0, "read", response=[1], key="x"),
+                completed(0, "read", response=[], key="y"),
+            ],
             "valid",
             [],
         ),
@@ -125,9 +129,9 @@ class Set:
     def __init__(self, removes: bool) -> None:
         self.removes, self.inside = removes, set[int]()
 
-    def propose(self, dice: Random, process: int) -> Call:
-        f = dice.choice(["add", "add", "read", "read", "contains", *(["remove"] if self.removes else [])])
-        return call(process, f, None if f == "read" else dice.randrange(3))
+    def propose(self, rng: Random, process: int) -> Call:
+        f = rng.choice(["add", "add", "read", "read", "contains", *(["remove"] if self.removes else [])])
+        return call(process, f, None if f == "read" else rng.randrange(3))
 
     def apply(self, one: Call) -> Any:
         if one.f == "read":
@@ -138,14 +142,14 @@ class Set:
         return one.value
 
 
-def changed(recorded: History, dice: Random) -> History:
-    """One response has an element more or less."""
-    answers = [e.index for e in recorded.events if e.f in ("read", "contains") and e.type is EventType.OK]
-    if not answers:
+def corrupt(recorded: History, rng: Random) -> History:
+    """Adds an element to one response, or removes one."""
+    responses = [e.index for e in recorded.events if e.f in ("read", "contains") and e.type is EventType.OK]
+    if not responses:
         return recorded
-    index, events = dice.choice(answers), list(recorded.events)
+    index, events = rng.choice(responses), list(recorded.events)
     old = events[index].value
-    new = [old[0], not old[1]] if events[index].f == "contains" else sorted({*old} ^ {dice.randrange(3)})
+    new = [old[0], not old[1]] if events[index].f == "contains" else sorted({*old} ^ {rng.randrange(3)})
     events[index] = msgspec.structs.replace(events[index], value=new)
     return History(events)
 
@@ -164,11 +168,11 @@ def explained(operations: list[Operation], element: int) -> bool:
     return has_order([op for op in operations if about(op)], False, apply)
 
 
-def against_every_order(dice: Random) -> None:
-    removes = dice.random() < 0.5
-    played = play(lambda: Set(removes), dice, steps=dice.randrange(45))
+def against_every_order(rng: Random) -> None:
+    removes = rng.random() < 0.5
+    played = simulate(lambda: Set(removes), rng, steps=rng.randrange(45))
     assert check(SetFull(), played).verdict is not Verdict.INVALID
-    mutated = changed(played, dice)
+    mutated = corrupt(played, rng)
     right = all(explained(list(mutated.operations), element) for element in range(3))
     found = check(SetFull(), mutated).verdict is Verdict.INVALID
     assert found is not right or (removes and not found)
@@ -176,5 +180,5 @@ def against_every_order(dice: Random) -> None:
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_every_order_of_one_elements_operations(dice: Random) -> None:
-    against_every_order(dice)
+def test_against_every_order_of_one_elements_operations(rng: Random) -> None:
+    against_every_order(rng)

@@ -1,4 +1,4 @@
-"""Total queue: examples, against every way to give the missing away, and with queues simulated for clients."""
+"""Tests the total-queue checker on examples, and against a brute-force assignment of missing elements."""
 
 from __future__ import annotations
 
@@ -13,23 +13,35 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants import TotalQueue
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import Call, call, check, did, fail, history, info, kinds, lost, ok, play
+from tests.checkers.invariants.histories import (
+    Call,
+    call,
+    check,
+    completed,
+    fail,
+    history,
+    info,
+    kinds,
+    lost,
+    ok,
+    simulate,
+)
 from tests.dice import randoms
 
 
 def put(process: int, element: Any) -> Any:
-    return did(process, "enqueue", element)
+    return completed(process, "enqueue", element)
 
 
 def take(process: int, element: Any) -> Any:
-    return did(process, "dequeue", answer=element)
+    return completed(process, "dequeue", response=element)
 
 
 def drain(process: int, *elements: Any) -> Any:
-    return did(process, "drain", answer=list(elements))
+    return completed(process, "drain", response=list(elements))
 
 
-EMPTY = did(9, "dequeue")
+EMPTY = completed(9, "dequeue")
 
 
 @pytest.mark.parametrize(
@@ -65,14 +77,14 @@ EMPTY = did(9, "dequeue")
         ([put(0, 1), take(1, 1), take(2, 1), put(0, 1)], "invalid", ["duplicated"]),
         ([put(0, 1), put(0, 1), take(1, 1), EMPTY], "invalid", ["lost"]),
         ([put(0, 1), drain(1, 1, 1)], "invalid", ["duplicated"]),
-        # Nobody put it in, or only later, or that certainly failed.
+        # It was enqueued later, never, or by a failed operation.
         ([take(1, 7)], "invalid", ["unexpected"]),
         ([take(1, 7), put(0, 7)], "invalid", ["unexpected"]),
         ([call(0, "enqueue", 7), fail(0), take(1, 7)], "invalid", ["unexpected"]),
         ([put(0, 1), take(1, 1.0), EMPTY], "valid", []),
         ([put(0, 1), take(1, True), EMPTY], "invalid", ["lost", "unexpected"]),
         # Each key is a queue of its own.
-        ([did(0, "enqueue", 1, key="x"), did(1, "dequeue", key="y")], "unknown", []),
+        ([completed(0, "enqueue", 1, key="x"), completed(1, "dequeue", key="y")], "unknown", []),
         ([], "unknown", []),
         ([call(0, "enqueue", 1), info(0)], "unknown", []),
     ],
@@ -87,7 +99,7 @@ def test_examples(steps: Any, verdict: str, found: list[str]) -> None:
     [
         ([put(0, 1), take(1, 1), take(2, 1), drain(1, 1)], "valid", []),
         ([put(0, 1), take(1, 1), take(2, 1), put(0, 1), drain(1)], "valid", []),
-        # Somebody else may have it, and lose it: only a drain waits for that.
+        # Another consumer may hold it unacknowledged. Only a drain waits for redelivery.
         ([put(0, 1), EMPTY], "unknown", []),
         ([put(0, 1), EMPTY, drain(1, 1)], "valid", []),
         ([put(0, 1), drain(1)], "invalid", ["lost"]),
@@ -115,16 +127,16 @@ def test_loss_text() -> None:
 
 
 class Bag:
-    """Elements come out in any order. `element`: numbers that never repeat, or that do."""
+    """A queue that delivers in any order. `element` generates its elements, which may repeat."""
 
     def __init__(self, repeats: bool) -> None:
         self.repeats, self.inside, self.last = repeats, list[int](), 0
 
-    def propose(self, dice: Random, process: int) -> Call:
-        f = dice.choice(["enqueue", "enqueue", "dequeue", "dequeue", "dequeue", "drain"])
+    def propose(self, rng: Random, process: int) -> Call:
+        f = rng.choice(["enqueue", "enqueue", "dequeue", "dequeue", "dequeue", "drain"])
         if f != "enqueue":
             return call(process, f)
-        self.last = dice.randrange(3) if self.repeats else self.last + 1
+        self.last = rng.randrange(3) if self.repeats else self.last + 1
         return call(process, f, self.last)
 
     def apply(self, one: Call) -> Any:
@@ -137,18 +149,17 @@ class Bag:
         return self.inside.pop() if self.inside else None
 
 
-def without_one(recorded: History, dice: Random) -> History:
-    """One answered operation goes missing: a dequeue (an element is lost) or an enqueue (one appears)."""
+def without_one(recorded: History, rng: Random) -> History:
+    """Drops one completed dequeue or enqueue, so that an element is lost or unexpected."""
     operations = [op for op in recorded.operations if op.outcome is EventType.OK]
     if not operations:
         return recorded
-    gone = dice.choice(operations)
+    gone = rng.choice(operations)
     return History([e for e in recorded.events if e.index not in (gone.invoked, gone.returned)])
 
 
 def possible(operations: list[Operation]) -> bool:
-    """Whether something can be found for every indeterminate dequeue and drain to have taken, so that nothing is lost;
-    and what came out can be matched to what was put in. Tries everything."""
+    """Returns True if dequeues can be matched to enqueues, and indeterminate removals account for the rest."""
     enqueues = [op for op in operations if op.f == "enqueue" and op.outcome is not EventType.FAIL]
     came = [(op, element) for op in operations for element in elements_of(op)]
     return any(nothing_lost(operations, enqueues, left) for left in matchings(came, enqueues))
@@ -161,7 +172,7 @@ def elements_of(op: Operation) -> list[Any]:
 
 
 def matchings(came: list[tuple[Operation, Any]], enqueues: list[Operation]) -> Iterator[list[Operation]]:
-    """The enqueues that are left over, for every way to say which enqueue each element came from."""
+    """Yields the unmatched enqueues for every assignment of dequeues to enqueues."""
     if not came:
         yield enqueues
         return
@@ -172,7 +183,7 @@ def matchings(came: list[tuple[Operation, Any]], enqueues: list[Operation]) -> I
 
 
 def nothing_lost(operations: list[Operation], enqueues: list[Operation], left: list[Operation]) -> bool:
-    """Whether those left over, that were acknowledged before the queue was seen empty, can have been taken away."""
+    """Returns True if indeterminate removals can have taken every element that must be gone."""
     seen_empty = [
         op
         for op in operations
@@ -183,24 +194,24 @@ def nothing_lost(operations: list[Operation], enqueues: list[Operation], left: l
         ends = [op.returned for op in seen_empty if op.invoked > enqueue.returned]
         deadlines += [min(ends)] if ends else []
     unknown = [op for op in operations if op.outcome is EventType.INFO and op.f != "enqueue"]
-    return can_be_given(deadlines, unknown)
+    return can_be_assigned(deadlines, unknown)
 
 
-def can_be_given(deadlines: list[int], takers: list[Operation]) -> bool:
+def can_be_assigned(deadlines: list[int], takers: list[Operation]) -> bool:
     if not deadlines:
         return True
     for taker in takers:
         others = takers if taker.f == "drain" else [one for one in takers if one is not taker]
-        if taker.invoked < deadlines[0] and can_be_given(deadlines[1:], others):
+        if taker.invoked < deadlines[0] and can_be_assigned(deadlines[1:], others):
             return True
     return False
 
 
-def against_everything(dice: Random) -> None:
-    repeats = dice.random() < 0.3
-    played = play(lambda: Bag(repeats), dice, steps=dice.randrange(30))
+def against_brute_force(rng: Random) -> None:
+    repeats = rng.random() < 0.3
+    played = simulate(lambda: Bag(repeats), rng, steps=rng.randrange(30))
     assert check(TotalQueue(), played).verdict is not Verdict.INVALID
-    mutated = without_one(played, dice)
+    mutated = without_one(played, rng)
     if sum(op.f == "enqueue" for op in mutated.operations) > 6:
         return
     right = possible(list(mutated.operations))
@@ -210,5 +221,5 @@ def against_everything(dice: Random) -> None:
 
 @settings(max_examples=100)
 @given(randoms)
-def test_against_brute_force(dice: Random) -> None:
-    against_everything(dice)
+def test_against_brute_force(rng: Random) -> None:
+    against_brute_force(rng)

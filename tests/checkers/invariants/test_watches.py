@@ -1,4 +1,4 @@
-"""Watches: examples, and with feeds that are right and wrong simulated for watchers."""
+"""Tests the watch checker on examples, and on correct and faulty simulated feeds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import WatchedEvents
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import call, check, did, fail, history, kinds, lost, ok
+from tests.checkers.invariants.histories import call, check, completed, fail, history, kinds, lost, ok
 from tests.dice import randoms
 
 
@@ -19,12 +19,12 @@ def wrote(process: int, value: int, index: int) -> list[Any]:
     return [call(process, "write", value), ok(process, value, log_index=index)]
 
 
-def watched(process: int, after: int, *told: list[int]) -> list[Any]:
-    return did(process, "watch", after, list(told))
+def watched(process: int, after: int, *reported: list[int]) -> list[Any]:
+    return completed(process, "watch", after, list(reported))
 
 
-def caught_up(process: int, *told: list[int]) -> list[Any]:
-    return did(process, "catch-up", None, list(told))
+def caught_up(process: int, *reported: list[int]) -> list[Any]:
+    return completed(process, "catch-up", None, list(reported))
 
 
 BOTH = [wrote(0, 10, 3), wrote(0, 11, 5)]
@@ -36,7 +36,7 @@ ALL = caught_up(9, [3, 10], [5, 11])
     [
         ([*BOTH, watched(1, 0, [3, 10], [5, 11]), watched(2, 3, [5, 11]), ALL], []),
         ([*BOTH, watched(1, 0, [3, 10]), watched(1, 3), watched(1, 3, [5, 11]), ALL], []),
-        # What lies beyond the last event that was told is guaranteed to nobody, but to those who catch up.
+        # Only a catch-up must include events beyond the last one received.
         ([*BOTH, watched(1, 0, [3, 10]), ALL], []),
         ([*BOTH, ALL, caught_up(1, [3, 10])], ["missed-event"]),
         ([*BOTH, ALL, caught_up(1)], ["missed-event"]),
@@ -55,12 +55,12 @@ ALL = caught_up(9, [3, 10], [5, 11])
             [lost(2, "write", 12), lost(3, "write", 13), watched(1, 0, [3, 12]), caught_up(9, [3, 13])],
             ["different-events"],
         ),
-        # Nobody wrote it, or certainly not.
+        # It was never written, or its write failed.
         ([*BOTH, caught_up(9, [3, 10], [5, 11], [6, 99])], ["invented-event"]),
         ([*BOTH, call(1, "write", 12), fail(1), caught_up(9, [3, 10], [5, 11], [6, 12])], ["invented-event"]),
         ([*BOTH, lost(1, "write", 12), caught_up(9, [3, 10], [5, 11], [6, 12])], []),
         ([*BOTH, caught_up(9, [3, 10], [5, 11], [6, 10])], ["written-twice"]),
-        # A write after another was acknowledged stands behind it.
+        # A write after another was acknowledged must have a higher index.
         ([wrote(0, 11, 5), wrote(0, 10, 3), ALL], ["write-order"]),
         ([call(0, "write", 11), wrote(1, 10, 3), ok(0, 11, log_index=5), ALL], []),
     ],
@@ -79,7 +79,7 @@ def test_unknown_without_a_catch_up(steps: Any) -> None:
 def test_each_key_is_a_feed_of_its_own() -> None:
     steps = [
         *[(call(0, "write", 1, key), ok(0, 1, log_index=index)) for key, index in (("a", 2), ("b", 3))],
-        *[did(9, "catch-up", None, [[index, 1]], key=key) for key, index in (("a", 2), ("b", 3))],
+        *[completed(9, "catch-up", None, [[index, 1]], key=key) for key, index in (("a", 2), ("b", 3))],
     ]
     assert check(WatchedEvents(), history(*steps)).verdict is Verdict.VALID
 
@@ -93,48 +93,48 @@ def test_the_text_names_the_evidence() -> None:
     assert anomaly.operations == [0, 4]
 
 
-def feed(dice: Random, spoil: Any) -> History:
-    """Writes, and watchers who go on where they were, each told what a right feed would tell, spoilt now and then."""
+def feed(rng: Random, corrupt: Any) -> History:
+    """Simulates writes and resuming watchers, optionally corrupting some responses."""
     log: list[list[int]] = []
     last = {1: 0, 2: 0}
     steps: list[Any] = []
     for number in range(30):
         log.append([2 * number + 1, number])
         steps.append(wrote(0, number, 2 * number + 1))
-        watcher = dice.choice([1, 2])
-        told = [event for event in log if event[0] > last[watcher]][: dice.randrange(6)]
-        steps.append(watched(watcher, last[watcher], *spoil(list(told))))
-        last[watcher] = told[-1][0] if told else last[watcher]
+        watcher = rng.choice([1, 2])
+        reported = [event for event in log if event[0] > last[watcher]][: rng.randrange(6)]
+        steps.append(watched(watcher, last[watcher], *corrupt(list(reported))))
+        last[watcher] = reported[-1][0] if reported else last[watcher]
     return history(*steps, caught_up(1, *log), caught_up(2, *log))
 
 
 @settings(max_examples=30)
 @given(randoms)
-def test_a_right_feed_is_valid(dice: Random) -> None:
-    assert check(WatchedEvents(), feed(dice, lambda told: told)).verdict is Verdict.VALID
+def test_a_correct_feed_is_valid(rng: Random) -> None:
+    assert check(WatchedEvents(), feed(rng, lambda reported: reported)).verdict is Verdict.VALID
 
 
 @pytest.mark.parametrize(
-    ("spoil", "kind"),
+    ("corrupt", "kind"),
     [
-        (lambda told: told[1:], "missed-event"),
-        (lambda told: [*told, told[-1]], "told-twice"),
-        (lambda told: told[::-1], "out-of-order"),
-        (lambda told: [[index, value + 100] for index, value in told], "different-events"),
+        (lambda reported: reported[1:], "missed-event"),
+        (lambda reported: [*reported, reported[-1]], "told-twice"),
+        (lambda reported: reported[::-1], "out-of-order"),
+        (lambda reported: [[index, value + 100] for index, value in reported], "different-events"),
     ],
     ids=["drops", "repeats", "turns round", "changes"],
 )
 @pytest.mark.parametrize("seed", range(5))
-def test_a_faulty_feed_is_detected(spoil: Any, kind: str, seed: int) -> None:
-    def sometimes(told: list[Any]) -> list[Any]:
-        return spoil(told) if len(told) > 2 else told
+def test_a_faulty_feed_is_detected(corrupt: Any, kind: str, seed: int) -> None:
+    def sometimes(reported: list[Any]) -> list[Any]:
+        return corrupt(reported) if len(reported) > 2 else reported
 
     assert kind in kinds(check(WatchedEvents(), feed(Random(seed), sometimes)))
 
 
 def test_indexes_begin_anywhere() -> None:
-    told = [[-3, 10], [0, 11]]
+    reported = [[-3, 10], [0, 11]]
     steps = [wrote(0, 10, -3), wrote(0, 11, 0)]
-    assert check(WatchedEvents(), history(*steps, did(9, "catch-up", None, told))).verdict is Verdict.VALID
-    (anomaly,) = check(WatchedEvents(), history(*steps, did(9, "catch-up", None, []))).anomalies[:1]
+    assert check(WatchedEvents(), history(*steps, completed(9, "catch-up", None, reported))).verdict is Verdict.VALID
+    (anomaly,) = check(WatchedEvents(), history(*steps, completed(9, "catch-up", None, []))).anomalies[:1]
     assert anomaly.text.startswith("process 9, watching from the beginning somewhere, received no events at 0.005 s")

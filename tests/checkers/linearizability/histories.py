@@ -14,23 +14,23 @@ from raftstorm.checkers.history import History, Operation
 
 MATCHED = object()
 Row = tuple[Any, ...]
-"""(process, f, value, invoked, returned[, outcome]): two moments in milliseconds, outcome ok where none is named, and
-returned None where there is no completion. f is r, w, c ([expected, new], matched) or m ([expected, new, seen])."""
+"""(process, f, value, invoked, returned[, outcome]): times are in milliseconds, the default outcome is ok, and
+returned is None if there is no completion. f is r, w, c ([expected, new], matched) or m ([expected, new, seen])."""
 NAMES = {"r": "read", "w": "write", "c": "cas", "m": "cas"}
 
 
 def history(rows: Sequence[Row], key: str | None = "k") -> History:
-    """Events in the order of their moments, which are all different."""
+    """Returns the events in time order. All times must differ."""
     events: list[tuple[int, Event]] = []
     for row in rows:
         process, f, value, invoked, returned = row[:5]
         kind = EventType(row[5]) if len(row) > 5 else EventType.OK
         common = {"process": process, "f": NAMES[f], "key": key}
-        asked = None if f == "r" else value[:2] if f == "m" else value
-        events.append((invoked, _event(invoked, EventType.INVOKE, asked, **common)))
+        argument = None if f == "r" else value[:2] if f == "m" else value
+        events.append((invoked, _event(invoked, EventType.INVOKE, argument, **common)))
         if returned is not None:
             seen = {"actual": value[2]} if f == "m" and kind is EventType.OK else {}
-            events.append((returned, _event(returned, kind, value if f == "r" else asked, **common, **seen)))
+            events.append((returned, _event(returned, kind, value if f == "r" else argument, **common, **seen)))
     events.sort(key=lambda each: each[0])
     assert len({moment for moment, _ in events}) == len(events)
     return History([msgspec.structs.replace(event, index=at) for at, (_, event) in enumerate(events)])
@@ -46,11 +46,11 @@ def _event(moment: int, kind: EventType, value: Any, **fields: Any) -> Event:
 
 @dataclass(frozen=True)
 class Shape:
-    """What is simulated. `wrong`: how often an answer is made up. `appends`: get, put, append instead."""
+    """Simulation parameters. `wrong` is the probability of a wrong response; `appends` selects get, put and append."""
 
-    least_operations: int = 1
-    most_operations: int = 9
-    most_processes: int = 5
+    min_operations: int = 1
+    max_operations: int = 9
+    max_processes: int = 5
     distinct: bool = True
     wrong: float = 0.0
     appends: bool = False
@@ -61,7 +61,7 @@ class Shape:
 
 
 class Simulation:
-    """Processes at a register that works; some answers are lost, and some operations never arrive or are late."""
+    """Simulates clients of a correct register. Some responses are lost, and some operations arrive late or never."""
 
     def __init__(self, rng: random.Random, shape: Shape) -> None:
         self.rng, self.shape = rng, shape
@@ -75,15 +75,15 @@ class Simulation:
         """Answered as unknown before they took effect."""
 
     def run(self) -> History:
-        left = self.rng.randint(self.shape.least_operations, self.shape.most_operations)
-        processes = self.rng.randint(1, self.shape.most_processes)
+        left = self.rng.randint(self.shape.min_operations, self.shape.max_operations)
+        processes = self.rng.randint(1, self.shape.max_processes)
         while left or self.pending:
             idle = [process for process in range(processes) if process not in self.pending]
             if left and idle and (not self.pending or self.rng.random() < 0.5):
                 left -= 1
                 self._invoke(self.rng.choice(idle))
             else:
-                self._go_on(self.rng.choice(list(self.pending)))
+                self._advance(self.rng.choice(list(self.pending)))
         return History(self.events)
 
     def _invoke(self, process: int) -> None:
@@ -103,7 +103,7 @@ class Simulation:
         self.written.append(value)
         return value
 
-    def _go_on(self, process: int) -> None:
+    def _advance(self, process: int) -> None:
         if self.late and self.rng.random() < 0.3:
             self._take_effect(self.late.pop())
         elif not self.pending[process][3] and self.rng.random() < 0.75:

@@ -34,8 +34,8 @@ from raftstorm.checkers.linearizability.shrink_suffix import suffix_from
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
-from tests.checkers.linearizability.refute import core_flaw
-from tests.checkers.linearizability.validate import flaw
+from tests.checkers.linearizability.validate_counterexample import core_flaw
+from tests.checkers.linearizability.validate_witness import flaw
 from tests.dice import randoms
 
 SHAPES = {
@@ -43,10 +43,10 @@ SHAPES = {
     "distinct, wrong": Shape(wrong=0.25),
     "repeating": Shape(distinct=False),
     "repeating, wrong": Shape(distinct=False, wrong=0.2),
-    "longer, wrong": Shape(most_operations=14, most_processes=6, distinct=False, wrong=0.1),
-    "longer, distinct, wrong": Shape(most_operations=14, most_processes=6, wrong=0.1),
-    "appends": Shape(appends=True, most_operations=8),
-    "appends, wrong": Shape(appends=True, most_operations=8, wrong=0.15),
+    "longer, wrong": Shape(max_operations=14, max_processes=6, distinct=False, wrong=0.1),
+    "longer, distinct, wrong": Shape(max_operations=14, max_processes=6, wrong=0.1),
+    "appends": Shape(appends=True, max_operations=8),
+    "appends, wrong": Shape(appends=True, max_operations=8, wrong=0.15),
 }
 shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 
@@ -81,11 +81,11 @@ def compare(rng: random.Random, shape: Shape) -> None:
         assert shape.appends or not shape.distinct or has_repeated_values(found, initial)
     if not truth:
         is_minimal(operations, found, initial)
-    columns_say_the_same(operations, found, initial)
+    columns_agree(operations, found, initial)
 
 
-def columns_say_the_same(operations: Sequence[Operation], found: Sequence[Action], initial: Any) -> None:
-    """As actions.py and zones.py: the same actions, the same witness, the same contradiction in the same words."""
+def columns_agree(operations: Sequence[Operation], found: Sequence[Action], initial: Any) -> None:
+    """Checks that the vectorised code gives the same actions, witness and anomaly as actions.py and zones.py."""
     columns = action_columns(Operations.of(operations), canonical(initial))
     if columns is None:
         assert any(action.kind == APPEND for action in found)
@@ -119,17 +119,17 @@ def has_repeated_values(found: Sequence[Action], initial: Value) -> bool:
 
 
 def is_minimal(operations: Sequence[Operation], found: Sequence[Action], initial: Any) -> None:
-    """By every order of the actions, and by the validator, which knows nothing of actions."""
+    """Checks minimality both by brute force and with the independent validator."""
     (anomaly,) = check_register(operations, initial).anomalies
     assert core_flaw(operations, anomaly.operations, initial, anomaly.details["cut"], anomaly.details["known"]) is None
     assert anomaly.text
     if anomaly.details["known"] is not None:
-        return  # Nothing is cut off, but it begins at a moment of which more is known: see test_situations.py.
+        return  # The counterexample starts from known states, which test_prefix_states.py covers.
     core = [action for action in found if action.invoked in anomaly.operations]
     assert len(core) == len(anomaly.operations) > 0
     cut = anomaly.details["cut"]
     known = found if cut is None else suffix_from(found, cut)
-    starts = [initial] if cut is None else anything(found)
+    starts = [initial] if cut is None else possible_values(found)
     assert not explained(with_context(known, core), starts)
     for needless in core:
         rest = [action for action in core if action is not needless]
@@ -140,8 +140,8 @@ def explained(some: Sequence[Action], starts: Sequence[Value]) -> bool:
     return any(linearizable(some, start) for start in starts)
 
 
-def anything(found: Sequence[Action]) -> list[Value]:
-    """Every value that anybody needs, all beginnings of texts, and one that nobody needs."""
+def possible_values(found: Sequence[Action]) -> list[Value]:
+    """Returns every required value, every prefix of a string, and one unobserved value."""
     needed = {value for action in found for value in required_values(action)}
     return [*needed, *(v[:end] for v in needed if isinstance(v, str) for end in range(len(v))), "nobody needs it"]
 
@@ -150,7 +150,7 @@ def anything(found: Sequence[Action]) -> list[Value]:
 @given(rng=randoms)
 @settings(max_examples=40)
 def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Random) -> None:
-    """Later completions, unknown outcomes and fewer reads only ever allow more; names of values mean nothing."""
+    """Later completions, unknown outcomes and fewer reads keep a history valid. Renaming values changes nothing."""
     operations = Simulation(rng, shape).run().operations
     valid = check_register(operations, shape.initial).verdict is Verdict.VALID
     if not shape.appends:
@@ -166,7 +166,7 @@ def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Rando
 @given(rng=randoms)
 @settings(max_examples=25)
 def test_irrelevant_operations_are_ignored(shape: Shape, rng: random.Random) -> None:
-    """Operations that certainly did not happen, times, and which process did it: verdict and contradiction stay."""
+    """Failed operations, timestamps and process numbers affect neither the verdict nor the counterexample."""
     operations = Simulation(rng, shape).run().operations
     result = check_register(operations, shape.initial)
     shift, names = rng.randrange(10**9), rng.sample(range(100), 6)

@@ -14,12 +14,12 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.linearizability import Linearizability, check_register
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
-from tests.checkers.linearizability.refute import core_flaw
-from tests.checkers.linearizability.validate import flaw
+from tests.checkers.linearizability.validate_counterexample import core_flaw
+from tests.checkers.linearizability.validate_witness import flaw
 from tests.dice import randoms
 
 STALE: list[Row] = [(3, "w", 41, 0, 1), (3, "w", 52, 2, 3), (7, "r", 41, 4, 5), (7, "r", 52, 6, 7)]
-ONE_AFTER_ANOTHER: list[Row] = [(0, "w", 1, 0, 1), (1, "r", 1, 2, 3), (0, "w", 2, 4, 5), (1, "r", 2, 6, 7)]
+SEQUENTIAL: list[Row] = [(0, "w", 1, 0, 1), (1, "r", 1, 2, 3), (0, "w", 2, 4, 5), (1, "r", 2, 6, 7)]
 
 
 @pytest.mark.parametrize(
@@ -48,15 +48,15 @@ def test_counterexample_validator(core: Sequence[int], why: str | None) -> None:
     ],
 )
 def test_witness_validator(order: Sequence[int], why: str | None) -> None:
-    assert flaw(operations(ONE_AFTER_ANOTHER), order, None) == why
+    assert flaw(operations(SEQUENTIAL), order, None) == why
 
 
 SHAPES = {
     "distinct": Shape(wrong=0.2),
     "repeating": Shape(distinct=False, wrong=0.15),
-    "appends": Shape(appends=True, most_operations=8, wrong=0.15),
+    "appends": Shape(appends=True, max_operations=8, wrong=0.15),
 }
-LONG = Shape(least_operations=500, most_operations=700, wrong=0.002)
+LONG = Shape(min_operations=500, max_operations=700, wrong=0.002)
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
@@ -85,16 +85,16 @@ def certified(history: History, initial: Any, rng: random.Random) -> None:
     if result.verdict is Verdict.VALID:
         for witness in result.witnesses.values():
             assert flaw(history.operations, witness, initial) is None
-            spoilt_order_is_refused(history.operations, list(witness), initial, rng)
+            assert_corrupt_order_rejected(history.operations, list(witness), initial, rng)
     else:
         (anomaly,) = result.anomalies
         where = (anomaly.details["cut"], anomaly.details["known"])
         assert core_flaw(history.operations, anomaly.operations, initial, *where) is None
-        spoilt_core_is_refused(history.operations, anomaly.operations, initial, where, rng)
+        assert_corrupt_core_rejected(history.operations, anomaly.operations, initial, where, rng)
 
 
-def spoilt_order_is_refused(ops: Sequence[Operation], order: list[int], initial: Any, rng: random.Random) -> None:
-    """An operation that is certain is left out; one stands before another that had returned before it began."""
+def assert_corrupt_order_rejected(ops: Sequence[Operation], order: list[int], initial: Any, rng: random.Random) -> None:
+    """Checks that dropping a certain operation, or violating real-time order, is detected."""
     certain = [op for op in ops if op.outcome == "ok"]
     if certain:
         victim = rng.choice(certain).invoked
@@ -107,10 +107,10 @@ def spoilt_order_is_refused(ops: Sequence[Operation], order: list[int], initial:
         assert flaw(ops, order, initial) is not None
 
 
-def spoilt_core_is_refused(
+def assert_corrupt_core_rejected(
     ops: Sequence[Operation], core: Sequence[int], initial: Any, where: tuple[Any, Any], rng: random.Random
 ) -> None:
-    """One of its operations is left out; a needless one is added."""
+    """Checks that dropping a needed operation, or adding an unneeded one, is detected."""
     victim = rng.choice(core)
     assert core_flaw(ops, [index for index in core if index != victim], initial, *where) is not None
     others = [op.invoked for op in ops if op.outcome != "fail" and op.invoked not in core]
@@ -119,8 +119,8 @@ def spoilt_core_is_refused(
 
 
 def test_operations_concurrent_with_the_core_count() -> None:
-    """The first contradiction shows at 20, when the compare-and-set from 1 to 3 is still open: what is sent until it
-    returns may explain it."""
+    """The violation first shows at 20, while a compare-and-set is open. Operations invoked until it returns still
+    count."""
     rows: list[Row] = [
         (2, "r", 3, 0, 5),
         (0, "m", [2, 2, None], 1, 2),
@@ -139,10 +139,10 @@ def test_operations_concurrent_with_the_core_count() -> None:
 
 
 def test_a_counterexample_that_is_too_large_is_not_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.checkers.linearizability.refute.MOST_STEPS", 2)
+    monkeypatch.setattr("tests.checkers.linearizability.validate_counterexample.MOST_STEPS", 2)
     assert core_flaw(operations(STALE), [0, 2, 4], None) == "more than 2 steps would have to be tried"
 
 
 def test_single_register_result_has_a_certificate() -> None:
-    assert list(check_register(operations(ONE_AFTER_ANOTHER)).witness or ()) == [0, 2, 4, 6]
+    assert list(check_register(operations(SEQUENTIAL)).witness or ()) == [0, 2, 4, 6]
     assert check_register(operations(STALE)).anomalies[0].operations == [0, 2, 4]

@@ -23,7 +23,7 @@ REPEATING: list[Row] = [(0, "w", 1, 0, 1), (0, "w", 1, 2, 3), (0, "r", 1, 4, 5)]
 
 
 def recording(**keys: Sequence[Row]) -> Recording:
-    """The keys one after another."""
+    """Concatenates the histories of several keys."""
     events = [event for key, rows in keys.items() for event in history(rows, key).events]
     return Recording(History([_moved(event, index) for index, event in enumerate(events)]))
 
@@ -53,7 +53,7 @@ def test_results_of_keys_are_merged(keys: dict[str, list[Row]], verdict: Verdict
 
 
 def pickling_map(function: Callable[[Any], Any], items: Iterable[Any]) -> Iterator[Any]:
-    """What a pool of processes does to function, items and answers."""
+    """Pickles the function, items and results, as a process pool does."""
     for item in items:
         sent = pickle.loads(pickle.dumps((function, item)))
         yield pickle.loads(pickle.dumps(sent[0](sent[1])))
@@ -63,7 +63,7 @@ def forever() -> float:
     return 1.0
 
 
-def test_keys_can_go_to_other_processes() -> None:
+def test_keys_can_be_checked_in_other_processes() -> None:
     budget = Budget(seconds_left=forever, map=pickling_map)
     keys = {"a": GOOD, "b": BAD, "c": [(0, "w", 1, 0, 1), (1, "m", [3, 4, 1], 2, 3)]}
     assert Linearizability().check(recording(**keys), budget) == Linearizability().check(recording(**keys), Budget())
@@ -74,7 +74,7 @@ def test_timeout_is_reported() -> None:
         check_register(operations(REPEATING), None, Budget(seconds_left=lambda: 0.0))
 
 
-def test_one_key_out_of_time_leaves_the_others() -> None:
+def test_a_timeout_affects_only_its_key() -> None:
     result = Linearizability().check(recording(a=REPEATING, b=GOOD), Budget(seconds_left=lambda: 0.0))
     assert result.verdict is Verdict.UNKNOWN
     assert result.reason == "time ran out before 1 of 2 keys could be decided (a)"
@@ -83,7 +83,7 @@ def test_one_key_out_of_time_leaves_the_others() -> None:
 
 
 def test_a_long_history_with_repeating_values_is_quick() -> None:
-    shape = Shape(least_operations=3000, most_operations=3000, distinct=False)
+    shape = Shape(min_operations=3000, max_operations=3000, distinct=False)
     operations = Simulation(random.Random(7), shape).run().operations
     result = check_register(operations)
     assert (result.verdict, result.algorithm) == (Verdict.VALID, SEARCH)

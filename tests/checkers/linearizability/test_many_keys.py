@@ -19,20 +19,20 @@ from raftstorm.checkers.linearizability.register import check_short
 from raftstorm.checkers.lines import LazyEvents
 from raftstorm.checkers.per_key import by_key, merge_key_results
 from tests.checkers.linearizability.histories import Shape, Simulation
-from tests.checkers.linearizability.validate import flaw
+from tests.checkers.linearizability.validate_witness import flaw
 
 SHAPES = [
     Shape(),
     Shape(wrong=0.05),
-    Shape(most_operations=20, wrong=0.02),
+    Shape(max_operations=20, wrong=0.02),
     Shape(distinct=False),
     Shape(appends=True),
-    Shape(least_operations=0, most_operations=1),
+    Shape(min_operations=0, max_operations=1),
 ]
 
 
 def mixed(rng: random.Random, shapes: Sequence[Shape], keys: int) -> Iterator[Event]:
-    """Keys of these shapes beside each other, each with processes of its own."""
+    """Interleaves one key of each shape, each with its own processes."""
     parts = [list(Simulation(rng, rng.choice(shapes)).run().events) for _ in range(keys)]
     turns = [key for key, part in enumerate(parts) for _ in part]
     rng.shuffle(turns)
@@ -45,7 +45,7 @@ def mixed(rng: random.Random, shapes: Sequence[Shape], keys: int) -> Iterator[Ev
 
 
 def recording(events: Sequence[Event]) -> Recording:
-    """As of a large file."""
+    """Returns a recording in columnar form, as for a large file."""
     data = b"".join(map(encode, events))[:-1]
     lines = LazyEvents.decoded(data, len(data))
     assert lines is not None
@@ -77,7 +77,7 @@ def test_batched_and_separate_checks_agree(seed: int, monkeypatch: pytest.Monkey
 
 
 def test_only_problem_keys_are_checked_separately(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Those that are wrong, and whose values repeat: else it would be right, and slow."""
+    """Only invalid keys and those with repeated values leave the batch. Otherwise results would be right but slow."""
     rng = random.Random(5)
     events = list(mixed(rng, [Shape(), Shape(wrong=0.1), Shape(distinct=False)], 300))
     alone: list[str | None] = []
@@ -87,12 +87,12 @@ def test_only_problem_keys_are_checked_separately(monkeypatch: pytest.MonkeyPatc
         return check_short(operations, initial, budget)
 
     monkeypatch.setattr("raftstorm.checkers.linearizability.checker.check_short", noted)
-    told: list[tuple[int, int]] = []
+    reported: list[tuple[int, int]] = []
     result = Linearizability().check(
-        recording(events), Budget(report_progress=lambda done, of: told.append((done, of)))
+        recording(events), Budget(report_progress=lambda done, of: reported.append((done, of)))
     )
     rows = result.details["keys"]
     odd = [key for key, row in rows.items() if row["verdict"] == "invalid" or "search" in row["algorithm"]]
     assert sorted(odd) == sorted(map(str, alone))
-    assert told == [(len(rows), len(rows))]
+    assert reported == [(len(rows), len(rows))]
     assert Counter(row["verdict"] for row in rows.values())["valid"] > 100 > 5 < len(odd)

@@ -11,7 +11,7 @@ from raftstorm.checkers.linearizability import NotARegister, check_register
 from raftstorm.checkers.linearizability.register import SEARCH, ZONES
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Row, operations
-from tests.checkers.linearizability.validate import flaw
+from tests.checkers.linearizability.validate_witness import flaw
 
 VALID: dict[str, list[Row]] = {
     "nothing at all": [],

@@ -13,20 +13,20 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation
 
 Row = tuple[Any, ...]
-"""(process, f, asked, answer, invoked, returned[, outcome]): two moments in milliseconds, outcome ok where none is
-named, and returned None where there is no completion."""
+"""(process, f, argument, response, invoked, returned[, outcome]). Times are in milliseconds, the default outcome is ok,
+and returned is None if there is no completion."""
 
 
 def history(rows: Sequence[Row], key: str | None = None) -> History:
-    """Events in the order of their moments, which are all different."""
+    """Returns the events in time order. All times must differ."""
     events: list[tuple[int, Event]] = []
     for row in rows:
-        process, f, asked, answer, invoked, returned = row[:6]
+        process, f, argument, response, invoked, returned = row[:6]
         kind = EventType(row[6]) if len(row) > 6 else EventType.OK
         common = {"process": process, "f": f, "key": key}
-        events.append((invoked, _event(invoked, EventType.INVOKE, asked, **common)))
+        events.append((invoked, _event(invoked, EventType.INVOKE, argument, **common)))
         if returned is not None:
-            events.append((returned, _event(returned, kind, answer if kind is EventType.OK else asked, **common)))
+            events.append((returned, _event(returned, kind, response if kind is EventType.OK else argument, **common)))
     events.sort(key=lambda each: each[0])
     assert len({moment for moment, _ in events}) == len(events)
     return History([msgspec.structs.replace(event, index=at) for at, (_, event) in enumerate(events)])
@@ -42,27 +42,26 @@ def _event(moment: int, kind: EventType, value: Any, **fields: Any) -> Event:
 
 @dataclass(frozen=True)
 class Shape:
-    """What is simulated. `wrong`: how often an answer is made up. `repeats`: whether elements come again."""
+    """Simulation parameters. `wrong` is the probability of a wrong response; `repeats` allows repeated elements."""
 
     model: str
     wrong: float = 0.0
     repeats: bool = False
     unknown: float = 0.15
-    least_operations: int = 1
-    most_operations: int = 9
-    most_processes: int = 5
+    min_operations: int = 1
+    max_operations: int = 9
+    max_processes: int = 5
     balance: float = 0.5
-    """Of additions among additions and takings. Of sets: 0 for no reads of all elements, 1 for nothing but adds and
-    those."""
+    """The share of additions among updates. For sets, 0 means no full reads, and 1 only adds and full reads."""
     drains: float = 0.05
-    """Of takings, where there are drains."""
+    """The share of drains among removals."""
 
 
 FAILED = object()
 
 
 class Simulation:
-    """Processes at an object that works; some answers are lost, and some operations never arrive or are late."""
+    """Simulates clients of a correct object. Some responses are lost, and some operations arrive late or never."""
 
     def __init__(self, rng: random.Random, shape: Shape) -> None:
         self.rng, self.shape = rng, shape
@@ -74,8 +73,8 @@ class Simulation:
         """Answered as unknown before they took effect."""
 
     def run(self) -> History:
-        left = self.rng.randint(self.shape.least_operations, self.shape.most_operations)
-        processes = [*range(self.rng.randint(1, self.shape.most_processes))]
+        left = self.rng.randint(self.shape.min_operations, self.shape.max_operations)
+        processes = [*range(self.rng.randint(1, self.shape.max_processes))]
         while left or self.pending:
             idle = [at for at, process in enumerate(processes) if process not in self.pending]
             if left and idle and (not self.pending or self.rng.random() < 0.5):
@@ -83,16 +82,16 @@ class Simulation:
                 self._invoke(processes[self.rng.choice(idle)])
             else:
                 process = self.rng.choice(list(self.pending))
-                if self._go_on(process) is EventType.INFO:
+                if self._advance(process) is EventType.INFO:
                     processes[processes.index(process)] += 10
         return History(self.events)
 
     def _invoke(self, process: int) -> None:
-        f, asked = self.state.choose()
-        self.pending[process] = [f, asked, None, False]
-        self._record(process, EventType.INVOKE, f, asked)
+        f, argument = self.state.choose()
+        self.pending[process] = [f, argument, None, False]
+        self._record(process, EventType.INVOKE, f, argument)
 
-    def _go_on(self, process: int) -> EventType | None:
+    def _advance(self, process: int) -> EventType | None:
         call = self.pending[process]
         if self.late and self.rng.random() < 0.2:
             self._take_effect(*self.late.pop())
@@ -106,7 +105,7 @@ class Simulation:
         call[2], call[3] = self.state.effect(process, call[0], call[1]), True
 
     def _complete(self, process: int, call: list[Any]) -> EventType:
-        f, asked, answer, happened = call
+        f, argument, response, happened = call
         wrong = self.rng.random() < self.shape.wrong
         if not happened and not wrong:
             kind = EventType.FAIL if self.rng.random() < 0.5 else EventType.INFO
@@ -114,13 +113,13 @@ class Simulation:
                 self.late.append((process, call))
         elif self.rng.random() < self.shape.unknown:
             kind = EventType.INFO
-        elif answer is FAILED and not wrong:
+        elif response is FAILED and not wrong:
             kind = EventType.FAIL
         else:
             kind = EventType.OK
             if wrong:
-                answer = self.state.made_up(f, asked, answer)
-        self._record(process, kind, f, answer if kind is EventType.OK else asked)
+                response = self.state.wrong_response(f, argument, response)
+        self._record(process, kind, f, response if kind is EventType.OK else argument)
         return kind
 
     def _record(self, process: int, kind: EventType, f: str, value: Any) -> None:
@@ -141,10 +140,10 @@ class _Object:
     def choose(self) -> tuple[str, Any]:
         raise NotImplementedError
 
-    def effect(self, process: int, f: str, asked: Any) -> Any:
+    def effect(self, process: int, f: str, argument: Any) -> Any:
         raise NotImplementedError
 
-    def made_up(self, f: str, asked: Any, answer: Any) -> Any:
+    def wrong_response(self, f: str, argument: Any, response: Any) -> Any:
         raise NotImplementedError
 
 
@@ -156,10 +155,10 @@ class _Container(_Object):
             return self.adds, self.fresh()
         return ("drain" if self.has_drains and self.rng.random() < self.shape.drains else self.takes), None
 
-    def effect(self, process: int, f: str, asked: Any) -> Any:
+    def effect(self, process: int, f: str, argument: Any) -> Any:
         if f == self.adds:
-            self.elements.append(asked)
-            return asked
+            self.elements.append(argument)
+            return argument
         if f == "drain":
             taken, self.elements = self.elements, []
             return taken
@@ -168,11 +167,11 @@ class _Container(_Object):
     def next_out(self) -> int:
         return 0
 
-    def made_up(self, f: str, asked: Any, answer: Any) -> Any:
+    def wrong_response(self, f: str, argument: Any, response: Any) -> Any:
         if f == self.adds:
-            return asked
+            return argument
         if f == "drain":
-            return [*(answer or ()), self.rng.randint(1, self.count + 1)]
+            return [*(response or ()), self.rng.randint(1, self.count + 1)]
         return self.rng.choice([None, self.rng.randint(1, self.count + 1), self.rng.randint(1, self.count + 1)])
 
 
@@ -198,23 +197,23 @@ class _Set(_Object):
             f = "contains"
         return f, self.fresh() if f == "add" else None if f == "read" else old
 
-    def effect(self, process: int, f: str, asked: Any) -> Any:
-        if f == "add" and asked not in self.elements:
-            self.elements.append(asked)
-        if f == "remove" and asked in self.elements:
-            self.elements.remove(asked)
+    def effect(self, process: int, f: str, argument: Any) -> Any:
+        if f == "add" and argument not in self.elements:
+            self.elements.append(argument)
+        if f == "remove" and argument in self.elements:
+            self.elements.remove(argument)
         if f == "contains":
-            return [asked, asked in self.elements]
-        return sorted(self.elements) if f == "read" else asked
+            return [argument, argument in self.elements]
+        return sorted(self.elements) if f == "read" else argument
 
-    def made_up(self, f: str, asked: Any, answer: Any) -> Any:
+    def wrong_response(self, f: str, argument: Any, response: Any) -> Any:
         if f == "contains":
-            return [asked, self.rng.random() < 0.5]
+            return [argument, self.rng.random() < 0.5]
         if f == "read":
-            if answer and self.rng.random() < 0.2:
-                return [*answer, self.rng.choice(answer)]
-            return sorted({*(answer or ())} ^ {self.rng.randint(1, self.count + 1)})
-        return asked
+            if response and self.rng.random() < 0.2:
+                return [*response, self.rng.choice(response)]
+            return sorted({*(response or ())} ^ {self.rng.randint(1, self.count + 1)})
+        return argument
 
 
 class _Counter(_Object):
@@ -223,12 +222,12 @@ class _Counter(_Object):
     def choose(self) -> tuple[str, Any]:
         return ("add", self.rng.choice([1, 1, 2, -1, 5])) if self.rng.random() < 0.5 else ("read", None)
 
-    def effect(self, process: int, f: str, asked: Any) -> Any:
-        self.sum += asked or 0
-        return self.sum if f == "read" else asked
+    def effect(self, process: int, f: str, argument: Any) -> Any:
+        self.sum += argument or 0
+        return self.sum if f == "read" else argument
 
-    def made_up(self, f: str, asked: Any, answer: Any) -> Any:
-        return self.sum + self.rng.choice([-2, -1, 1, 3]) if f == "read" else asked
+    def wrong_response(self, f: str, argument: Any, response: Any) -> Any:
+        return self.sum + self.rng.choice([-2, -1, 1, 3]) if f == "read" else argument
 
 
 class _Registers(_Object):
@@ -243,16 +242,16 @@ class _Registers(_Object):
         key = self.rng.choice("xyz")
         return ["r", key, None] if self.rng.random() < 0.5 else ["w", key, self.fresh()]
 
-    def effect(self, process: int, f: str, asked: Any) -> Any:
-        answer = []
-        for kind, key, value in asked:
+    def effect(self, process: int, f: str, argument: Any) -> Any:
+        response = []
+        for kind, key, value in argument:
             if kind == "w":
                 self.values[key] = value
-            answer.append([kind, key, self.values.get(key)])
-        return answer
+            response.append([kind, key, self.values.get(key)])
+        return response
 
-    def made_up(self, f: str, asked: Any, answer: Any) -> Any:
-        found = answer or asked
+    def wrong_response(self, f: str, argument: Any, response: Any) -> Any:
+        found = response or argument
         return [
             [kind, key, self.rng.randint(0, self.count) or None if kind == "r" else value] for kind, key, value in found
         ]
@@ -269,7 +268,7 @@ class _Lock(_Object):
     def choose(self) -> tuple[str, Any]:
         return self.rng.choice(["acquire", "release"]), None
 
-    def effect(self, process: int, f: str, asked: Any) -> Any:
+    def effect(self, process: int, f: str, argument: Any) -> Any:
         reentrant, owned = self.shape.model == "reentrant-mutex", self.shape.model != "mutex"
         if f == "acquire":
             if self.holder is not None and not (reentrant and self.holder == process):
@@ -282,7 +281,7 @@ class _Lock(_Object):
         self.holder = self.holder if self.times else None
         return None
 
-    def made_up(self, f: str, asked: Any, answer: Any) -> Any:
+    def wrong_response(self, f: str, argument: Any, response: Any) -> Any:
         fenced = f == "acquire" and self.shape.model == "fenced-mutex"
         return self.rng.randint(self.token - 3, self.token + 2) if fenced else None
 

@@ -27,34 +27,34 @@ SHAPES = {
     "fifo-queue": Shape("fifo-queue"),
     "fifo-queue, wrong": Shape("fifo-queue", wrong=0.3),
     "fifo-queue, many unknown": Shape("fifo-queue", wrong=0.1, unknown=0.5),
-    "fifo-queue, mostly enqueues": Shape("fifo-queue", wrong=0.3, unknown=0.0, balance=0.65, most_operations=10),
-    "fifo-queue, repeating": Shape("fifo-queue", wrong=0.2, repeats=True, most_operations=8),
-    "fifo-queue, drains": Shape("fifo-queue", wrong=0.1, unknown=0.05, balance=0.7, drains=0.5, most_operations=9),
+    "fifo-queue, mostly enqueues": Shape("fifo-queue", wrong=0.3, unknown=0.0, balance=0.65, max_operations=10),
+    "fifo-queue, repeating": Shape("fifo-queue", wrong=0.2, repeats=True, max_operations=8),
+    "fifo-queue, drains": Shape("fifo-queue", wrong=0.1, unknown=0.05, balance=0.7, drains=0.5, max_operations=9),
     "fifo-queue, repeating, drains": Shape(
-        "fifo-queue", wrong=0.1, repeats=True, unknown=0.05, balance=0.7, drains=0.4, most_operations=9
+        "fifo-queue", wrong=0.1, repeats=True, unknown=0.05, balance=0.7, drains=0.4, max_operations=9
     ),
     "unordered-queue": Shape("unordered-queue"),
     "unordered-queue, wrong": Shape("unordered-queue", wrong=0.3),
-    "unordered-queue, many unknown": Shape("unordered-queue", wrong=0.1, unknown=0.5, most_operations=8),
-    "unordered-queue, repeating": Shape("unordered-queue", wrong=0.2, repeats=True, most_operations=8),
+    "unordered-queue, many unknown": Shape("unordered-queue", wrong=0.1, unknown=0.5, max_operations=8),
+    "unordered-queue, repeating": Shape("unordered-queue", wrong=0.2, repeats=True, max_operations=8),
     "stack": Shape("stack"),
     "stack, wrong": Shape("stack", wrong=0.3),
-    "stack, many unknown": Shape("stack", wrong=0.1, unknown=0.5, most_operations=8),
-    "stack, mostly pushes": Shape("stack", wrong=0.3, unknown=0.0, balance=0.65, most_operations=10),
-    "stack, repeating": Shape("stack", wrong=0.2, repeats=True, most_operations=8),
-    "stack, repeating, mostly pushes": Shape("stack", wrong=0.1, repeats=True, balance=0.6, most_operations=9),
+    "stack, many unknown": Shape("stack", wrong=0.1, unknown=0.5, max_operations=8),
+    "stack, mostly pushes": Shape("stack", wrong=0.3, unknown=0.0, balance=0.65, max_operations=10),
+    "stack, repeating": Shape("stack", wrong=0.2, repeats=True, max_operations=8),
+    "stack, repeating, mostly pushes": Shape("stack", wrong=0.1, repeats=True, balance=0.6, max_operations=9),
     "set": Shape("set"),
     "set, wrong": Shape("set", wrong=0.2),
-    "set, elements one by one": Shape("set", wrong=0.2, balance=0.0, most_operations=10),
-    "set, adds and reads": Shape("set", wrong=0.1, balance=1.0, most_operations=10),
-    "set, repeating": Shape("set", wrong=0.2, repeats=True, most_operations=8),
+    "set, elements one by one": Shape("set", wrong=0.2, balance=0.0, max_operations=10),
+    "set, adds and reads": Shape("set", wrong=0.1, balance=1.0, max_operations=10),
+    "set, repeating": Shape("set", wrong=0.2, repeats=True, max_operations=8),
     "counter": Shape("counter"),
     "counter, wrong": Shape("counter", wrong=0.2),
-    "multi-register": Shape("multi-register", most_operations=8),
-    "multi-register, wrong": Shape("multi-register", wrong=0.2, repeats=True, most_operations=8),
+    "multi-register": Shape("multi-register", max_operations=8),
+    "multi-register, wrong": Shape("multi-register", wrong=0.2, repeats=True, max_operations=8),
     "mutex": Shape("mutex", wrong=0.1),
     "owner-mutex": Shape("owner-mutex", wrong=0.1),
-    "reentrant-mutex": Shape("reentrant-mutex", wrong=0.1, most_processes=3),
+    "reentrant-mutex": Shape("reentrant-mutex", wrong=0.1, max_processes=3),
     "fenced-mutex": Shape("fenced-mutex", wrong=0.1),
 }
 shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
@@ -79,8 +79,8 @@ def test_algorithms_agree_with_brute_force_on_many_seeds(shape: Shape) -> None:
 
 @pytest.mark.parametrize("model", ["fifo-queue", "stack"])
 def test_greedy_witnesses_are_valid(model: str) -> None:
-    """Many operations at once, elements that repeat, drains among all of them."""
-    shape = Shape(model, repeats=True, unknown=0.05, least_operations=12, most_operations=20, balance=0.6, drains=0.3)
+    """Covers high concurrency, repeated elements and drains."""
+    shape = Shape(model, repeats=True, unknown=0.05, min_operations=12, max_operations=20, balance=0.6, drains=0.3)
     found = 0
     for seed in range(300):
         operations = Simulation(random.Random(seed), shape).run().operations
@@ -92,7 +92,7 @@ def test_greedy_witnesses_are_valid(model: str) -> None:
 
 
 def test_greedy_applies_each_push_once() -> None:
-    """Who takes one of three equal elements changes which of them has to be below the others."""
+    """Which of three equal elements a pop takes changes the order in which they must be pushed."""
     pushes = [(0, "push", 3, 3, 0, 6), (1, "push", 3, 3, 1, 7), (2, "push", 3, 3, 2, 4)]
     pops = [(3, "pop", None, 3, 3, 11), (2, "pop", None, 3, 5, 13), (0, "pop", None, 3, 10, 15)]
     rows = history([*pushes, *pops, (1, "pop", None, None, 12, 14)]).operations
@@ -102,7 +102,7 @@ def test_greedy_applies_each_push_once() -> None:
 
 
 LONGER = {
-    name: replace(SHAPES[name], wrong=0.1, least_operations=14, most_operations=18)
+    name: replace(SHAPES[name], wrong=0.1, min_operations=14, max_operations=18)
     for name in SHAPES
     if SHAPES[name].model in ("fifo-queue", "unordered-queue", "stack", "set", "counter")
 }
@@ -111,17 +111,17 @@ longer = pytest.mark.parametrize("shape", LONGER.values(), ids=LONGER.keys())
 
 @longer
 def test_truncated_counterexamples_are_valid(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
-    cut_off(shape, 12, monkeypatch)
+    check_with_cuts(shape, 12, monkeypatch)
 
 
 @pytest.mark.slow
 @longer
 def test_truncated_counterexamples_are_valid_on_many_seeds(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert cut_off(shape, 400, monkeypatch) > 20
+    assert check_with_cuts(shape, 400, monkeypatch) > 20
 
 
-def cut_off(shape: Shape, seeds: int, monkeypatch: pytest.MonkeyPatch) -> int:
-    """How many contradictions had their beginning cut off, which is tried for each."""
+def check_with_cuts(shape: Shape, seeds: int, monkeypatch: pytest.MonkeyPatch) -> int:
+    """Forces a cut for every counterexample, and returns how many were cut."""
     monkeypatch.setattr(prefix_removal, "MAX_UNCUT", 0)
     found = 0
     for seed in range(seeds):
@@ -153,13 +153,13 @@ def compare_operations(operations: Sequence[Operation], shape: Shape) -> bool:
     if shape.model in FAST:
         fast_agrees(shape, operations, outcomes)
     if shape.model in SEARCHES:
-        thorough_agrees(shape, operations, truth)
+        specialized_search_agrees(shape, operations, truth)
     certified(shape, operations, truth)
     return truth
 
 
 def fast_agrees(shape: Shape, operations: Sequence[Operation], truths: Sequence[Outcome]) -> None:
-    """Part by part, where the fast algorithm does not pass."""
+    """Compares the log-linear algorithm on each part to which it applies."""
     model = MODELS[shape.model]
     actions = model.relevant(read_actions(model, operations))
     for part, truth in zip(model.parts(actions), truths, strict=True):
@@ -172,8 +172,8 @@ def fast_agrees(shape: Shape, operations: Sequence[Operation], truths: Sequence[
             assert flaw(shape.model, operations, [action.invoked for action in outcome.witness]) is None
 
 
-def thorough_agrees(shape: Shape, operations: Sequence[Operation], truth: bool) -> None:
-    """Also where the fast algorithm, or an attempt without choices, would have decided."""
+def specialized_search_agrees(shape: Shape, operations: Sequence[Operation], truth: bool) -> None:
+    """Compares the specialized search, even where a faster algorithm would have decided."""
     model = MODELS[shape.model]
     actions = model.relevant(read_actions(model, operations))
     attempted = greedy.attempt(actions, lifo=shape.model == "stack")

@@ -36,7 +36,7 @@ AT_ONCE = f"{greedy.NAME}: {{}} (no more than 200 operations)"
 
 
 def recording(**keys: Sequence[Row]) -> Recording:
-    """The keys one after another."""
+    """Concatenates the histories of several keys."""
     events = [event for key, rows in keys.items() for event in history(rows, key).events]
     return Recording(History([msgspec.structs.replace(event, index=at) for at, event in enumerate(events)]))
 
@@ -80,7 +80,6 @@ def test_out_of_time_is_unknown() -> None:
 
 
 def test_timeout_while_shrinking_keeps_the_anomaly() -> None:
-    """What has been found is told, if less shrunk."""
     left = iter([1.0, 1.0])
     budget = Budget(seconds_left=lambda: next(left, 0.0))
     (anomaly,) = check_object("fifo-queue", operations([*GOOD, (1, "dequeue", None, 1, 4, 5)]), budget=budget).anomalies
@@ -88,7 +87,7 @@ def test_timeout_while_shrinking_keeps_the_anomaly() -> None:
 
 
 class Switch(Model):
-    """Somebody else's object: flip answers whether it is on now."""
+    """A user-defined model: flip returns whether the switch is now on."""
 
     name = "switch"
     functions = ("flip",)
@@ -121,7 +120,7 @@ def test_every_model_is_available_by_name(model: str) -> None:
     assert check(History([]), model).verdict is Verdict.VALID
 
 
-def test_the_library_refuses_in_one_sentence() -> None:
+def test_library_errors_are_one_sentence() -> None:
     with pytest.raises(BadInitial, match='cannot start with "x": --initial must be an integer'):
         check(History([]), "counter", initial="x")
     with pytest.raises(HistoryError, match="line 1: the counter model has no operation 'pop', only add, read"):
@@ -134,8 +133,7 @@ def test_the_library_refuses_in_one_sentence() -> None:
 @given(rng=randoms)
 @settings(max_examples=10)
 def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Random) -> None:
-    """Later completions, unknown outcomes, fewer observations only ever allow more; what certainly did not happen, when
-    it was, and the names of processes and values mean nothing."""
+    """Weakening keeps a history valid. Failed operations, timestamps and names change nothing."""
     ops = Simulation(rng, shape).run().operations
     valid = check_object(shape.model, ops).verdict is Verdict.VALID
     same = [_shifted(op, rng) for op in ops if op.outcome is not EventType.FAIL]
@@ -150,7 +148,7 @@ def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Rando
 
 
 def _shifted(op: Operation, rng: random.Random) -> Operation:
-    """Another time and another name for its process; the order of events stays."""
+    """Changes an event's time and process number, keeping the order."""
     invoke = msgspec.structs.replace(op.invoke, time=op.invoke.time + rng.randrange(10**9))
     return msgspec.structs.replace(op, invoke=invoke, process=op.process + 1000)
 
@@ -188,16 +186,16 @@ LONG = {
 @pytest.mark.parametrize("shape", LONG.values(), ids=LONG.keys())
 @pytest.mark.parametrize("seed", range(2))
 def test_long_histories_with_unknown_operations(shape: Shape, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What the general search could not decide in any time, the fast algorithms decide at once; also when wrong."""
-    monkeypatch.setattr(validate, "MOST_SITUATIONS", 2_000)
+    """The log-linear algorithms decide histories that are far beyond the general search."""
+    monkeypatch.setattr(validate, "MAX_STATES", 2_000)
     rng = random.Random(seed)
-    shape = replace(shape, unknown=0.01, least_operations=400, most_operations=400, most_processes=8)
+    shape = replace(shape, unknown=0.01, min_operations=400, max_operations=400, max_processes=8)
     ops = Simulation(rng, shape).run().operations
     result = check_object(shape.model, ops)
     assert (result.verdict, result.algorithm) == (Verdict.VALID, FAST[shape.model].name)
     assert result.witness is not None
     assert flaw(shape.model, ops, result.witness) is None
-    wrong = _spoilt(ops, rng)
+    wrong = _swap_responses(ops, rng)
     for anomaly in check_object(shape.model, wrong).anomalies:
         assert len(anomaly.operations) < 20
         if shape.model != "set":
@@ -206,18 +204,17 @@ def test_long_histories_with_unknown_operations(shape: Shape, seed: int, monkeyp
 
 @pytest.mark.parametrize("model", ["fifo-queue", "stack"])
 def test_long_histories_with_repeated_elements(model: str) -> None:
-    """One in twenty has been there just before."""
     rng = random.Random(1)
-    shape = Shape(model, unknown=0.0, drains=0.0, least_operations=400, most_operations=400, most_processes=8)
-    ops = [_again(op) for op in Simulation(rng, shape).run().operations]
+    shape = Shape(model, unknown=0.0, drains=0.0, min_operations=400, max_operations=400, max_processes=8)
+    ops = [_with_repeats(op) for op in Simulation(rng, shape).run().operations]
     result = check_object(model, ops)
     assert (result.verdict, result.algorithm) == (Verdict.VALID, SEARCHES[model].name)
     assert result.witness is not None
     assert flaw(model, ops, result.witness) is None
 
 
-def _again(op: Operation) -> Operation:
-    """With 20, 40, ... for 21, 41, ..."""
+def _with_repeats(op: Operation) -> Operation:
+    """Makes every twentieth element repeat the previous one."""
 
     def new(value: Any) -> Any:
         return [*map(new, value)] if isinstance(value, list) else value - 1 if value and value % 20 == 1 else value
@@ -229,12 +226,12 @@ def _again(op: Operation) -> Operation:
 TOO_MUCH = "more than 2000 situations would have to be tried"
 
 
-def _spoilt(ops: Sequence[Operation], rng: random.Random) -> Sequence[Operation]:
-    """Two answers that are some way apart change places."""
-    answers = [at for at, op in enumerate(ops) if op.outcome is EventType.OK and op.f in ("dequeue", "pop", "read")]
-    place = rng.randrange(len(answers) // 4, len(answers) // 2)
-    first = answers[place]
-    second = next(at for at in answers[place + 15 :] if ops[at].value not in (None, ops[first].value))
+def _swap_responses(ops: Sequence[Operation], rng: random.Random) -> Sequence[Operation]:
+    """Swaps two responses that are far apart."""
+    responses = [at for at, op in enumerate(ops) if op.outcome is EventType.OK and op.f in ("dequeue", "pop", "read")]
+    position = rng.randrange(len(responses) // 4, len(responses) // 2)
+    first = responses[position]
+    second = next(at for at in responses[position + 15 :] if ops[at].value not in (None, ops[first].value))
     changed = list(ops)
     changed[first] = msgspec.structs.replace(ops[first], value=ops[second].value)
     changed[second] = msgspec.structs.replace(ops[second], value=ops[first].value)

@@ -12,7 +12,9 @@ from tests.checkers.objects.histories import Row, operations
 
 
 def one_after_another(*steps: tuple[str, Any, Any]) -> list[Row]:
-    return [(0, f, asked, answered, 2 * at, 2 * at + 1) for at, (f, asked, answered) in enumerate(steps)]
+    return [
+        (0, f, argument, response_value, 2 * at, 2 * at + 1) for at, (f, argument, response_value) in enumerate(steps)
+    ]
 
 
 def test_long_history_shrinks_to_one_element() -> None:
@@ -30,8 +32,8 @@ def test_long_history_shrinks_to_one_element() -> None:
     result = check_object("set", operations(one_after_another(*steps)))
     assert result.verdict == "invalid"
     (anomaly,) = result.anomalies
-    told = [steps[event // 2][:2] for event in anomaly.operations]
-    assert told == [("add", 99), ("remove", 99), ("read", None)]
+    reported = [steps[event // 2][:2] for event in anomaly.operations]
+    assert reported == [("add", 99), ("remove", 99), ("read", None)]
 
 
 @pytest.mark.parametrize(

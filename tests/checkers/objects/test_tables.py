@@ -495,8 +495,8 @@ def test_initial_values(model: str, initial: Any, row: Row) -> None:
 )
 def test_initial_value_hint_is_correct(model: str, rows: Sequence[Row], hint: str | None) -> None:
     (anomaly,) = check_object(model, operations(rows)).anomalies
-    told = f" (if that is the initial value, use --initial {hint})"
-    assert anomaly.text.endswith(told) if hint else "--initial" not in anomaly.text
+    reported = f" (if that is the initial value, use --initial {hint})"
+    assert anomaly.text.endswith(reported) if hint else "--initial" not in anomaly.text
 
 
 def test_explanation_omits_later_operations() -> None:
@@ -523,7 +523,7 @@ def test_explanation_omits_later_operations() -> None:
         ("fenced-mutex", (0, "acquire", None, None, 0, 1)),
     ],
 )
-def test_operations_that_an_object_does_not_have(model: str, row: Row) -> None:
+def test_unsupported_operations_are_rejected(model: str, row: Row) -> None:
     with pytest.raises(NotOfModel, match="event 0: "):
         check_object(model, operations([row]))
 
@@ -539,6 +539,6 @@ def test_operations_that_an_object_does_not_have(model: str, row: Row) -> None:
         ("fenced-mutex", "x"),
     ],
 )
-def test_initial_values_that_an_object_cannot_hold(model: str, initial: Any) -> None:
+def test_invalid_initial_values_are_rejected(model: str, initial: Any) -> None:
     with pytest.raises(ValueError, match=r"a list|an integer|an object|null"):
         check_object(model, (), initial)

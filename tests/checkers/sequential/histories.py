@@ -1,4 +1,4 @@
-"""Small histories for tests, written as tables and drawn by Hypothesis."""
+"""Builds small histories from tables, or generates them with Hypothesis."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def history(rows: Sequence[Row]) -> History:
     for process, f, key, value, outcome, index in rows:
         common = {"process": process, "f": {"r": "read", "w": "write", "c": "cas", "m": "cas"}[f], "key": key}
         invoked = None if f == "r" else value[:2] if f == "m" else value
-        answer = {"value": invoked, "actual": value[2]} if f == "m" else {"value": value}
+        response = {"value": invoked, "actual": value[2]} if f == "m" else {"value": value}
         events.append(_event(len(events), EventType.INVOKE, value=invoked, **common))
-        events.append(_event(len(events), EventType(outcome), log_index=index, **common, **answer))
+        events.append(_event(len(events), EventType(outcome), log_index=index, **common, **response))
     return History(events)
 
 
@@ -34,8 +34,7 @@ def _event(index: int, kind: EventType, **fields: Any) -> Event:
 
 
 def brute_force(operations: Sequence[Operation]) -> bool:
-    """Whether some interleaving of the processes explains every read: tries them all. Unknown writes may be left
-    out, which only ever helps."""
+    """Returns True if some interleaving of the processes explains every read. Indeterminate writes are optional."""
     chains: dict[int, list[Operation]] = {}
     for op in operations:
         if op.outcome is EventType.OK or (op.outcome is EventType.INFO and op.f != "read"):
@@ -57,7 +56,7 @@ def _explained(chains: list[list[Operation]], state: dict[str | None, Any]) -> b
 
 
 def _after(op: Operation, before: Any) -> list[Any]:
-    """What the key holds after the operation; nothing where it cannot happen."""
+    """Yields the key's value after the operation, or nothing if the operation is illegal."""
     if op.f == "write":
         return [op.value]
     if op.f == "read":

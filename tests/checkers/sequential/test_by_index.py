@@ -170,16 +170,16 @@ MODES: dict[str, tuple[list[Row], set[str], set[str], set[str]]] = {
 def test_each_mode_is_checked_against_its_guarantee(
     rows: list[Row], linearizable: set[str], sequential: set[str], stale: set[str]
 ) -> None:
-    judges = (LinearizableByIndex(), SequentialByIndex(), StaleByIndex())
-    for judge, kinds in zip(judges, (linearizable, sequential, stale), strict=True):
-        result = judge.check(Recording(history(rows)), Budget())
+    checkers = (LinearizableByIndex(), SequentialByIndex(), StaleByIndex())
+    for checker, kinds in zip(checkers, (linearizable, sequential, stale), strict=True):
+        result = checker.check(Recording(history(rows)), Budget())
         assert ({anomaly.kind for anomaly in result.anomalies}, result.reason) == (kinds, None)
 
 
-@pytest.mark.parametrize("judge", [LinearizableByIndex(), StaleByIndex()], ids=lambda judge: judge.name)
-def test_check_is_skipped_without_indexes(judge: Any) -> None:
+@pytest.mark.parametrize("checker", [LinearizableByIndex(), StaleByIndex()], ids=lambda checker: checker.name)
+def test_check_is_skipped_without_indexes(checker: Any) -> None:
     rows: list[Row] = [(0, "w", "x", 1, "ok", None), (0, "r", "x", None, "ok", None)]
-    result = judge.check(Recording(history(rows)), Budget())
+    result = checker.check(Recording(history(rows)), Budget())
     assert (result.verdict, result.operations) == (Verdict.VALID, 0)
 
 
@@ -192,8 +192,7 @@ def test_two_unknown_writes_of_one_value_are_unknown_not_guessed() -> None:
 
 @st.composite
 def claimed_histories(draw: st.DrawFn) -> History:
-    """A log of up to six indexes is played; operations report indexes that are mostly, not always, true. Acknowledged
-    writes may repeat a value."""
+    """Simulates a log of up to six entries, whose reported indexes are sometimes wrong. Values may repeat."""
     rows: list[Row] = []
     values: dict[str, list[int | None]] = {"x": [None], "y": [None]}
     for number in range(draw(st.integers(0, 6))):
@@ -231,23 +230,25 @@ def test_agrees_with_every_placement(recorded: History) -> None:
 
 
 def brute_force(operations: list[Operation]) -> bool:
-    """Every place (or none) for every unknown write; then the four rules, word for word."""
+    """Tries every index, or none, for each indeterminate write, and applies the rules of by_index.py."""
     unknown = [op for op in operations if op.outcome is EventType.INFO]
     return any(
-        _holds(operations, dict(zip((op.invoked for op in unknown), places, strict=True)))
-        for places in product([None, *range(1, 7)], repeat=len(unknown))
+        _holds(operations, dict(zip((op.invoked for op in unknown), positions, strict=True)))
+        for positions in product([None, *range(1, 7)], repeat=len(unknown))
     )
 
 
-def _holds(operations: list[Operation], places: dict[int, int | None]) -> bool:
+def _holds(operations: list[Operation], positions: dict[int, int | None]) -> bool:
     at: dict[int, int | None] = {}
     for op in operations:
-        at[op.invoked] = places[op.invoked] if op.invoked in places else _reported(op)
+        at[op.invoked] = positions[op.invoked] if op.invoked in positions else _reported(op)
     writes = [(index, op) for op in operations if op.f != "read" and (index := at[op.invoked]) is not None]
     if len({index for index, _ in writes}) < len(writes):
         return False
-    told = [(index, op) for op in operations if op.outcome is EventType.OK and (index := at[op.invoked]) is not None]
-    if any(a.returned < b.invoked and i >= j for i, a in told for j, b in writes):
+    reported = [
+        (index, op) for op in operations if op.outcome is EventType.OK and (index := at[op.invoked]) is not None
+    ]
+    if any(a.returned < b.invoked and i >= j for i, a in reported for j, b in writes):
         return False
     if any(op.f == "cas" and _value(op.key, index - 1, writes) != op.value[0] for index, op in writes):
         return False

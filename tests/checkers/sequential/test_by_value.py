@@ -90,7 +90,7 @@ def test_invalid_with_a_minimal_counterexample(rows: list[Row], needed: int) -> 
 
 
 @pytest.mark.parametrize("spends", range(1, 8))
-def test_a_refutation_stands_when_time_runs_out_over_its_explanation(spends: int) -> None:
+def test_a_timeout_while_shrinking_keeps_the_anomaly(spends: int) -> None:
     rows = next(iter(INVALID.values()))[0]
     left = iter([1.0] * 2 + [1.0] * spends)
     result = SequentialByValue().check(Recording(history(rows)), Budget(seconds_left=lambda: next(left, 0.0)))
@@ -133,11 +133,11 @@ def test_saturation_refutes_only_what_is_refutable(recorded: History) -> None:
 
 
 def part(recorded: History, invocations: list[int]) -> list[Operation]:
-    """The operations of an anomaly alone: they must contradict each other without the rest."""
+    """Returns only an anomaly's operations, which must be invalid by themselves."""
     return [op for op in recorded.operations if op.invoked in invocations]
 
 
-def test_the_claimed_order_is_only_a_guess() -> None:
-    """Indexes that lie do not make an invalid history valid."""
+def test_reported_indexes_are_not_trusted() -> None:
+    """Wrong log indexes cannot make an invalid history valid."""
     rows: list[Row] = [(0, "w", "x", 1, "ok", 5), (0, "r", "x", None, "ok", 4)]
     assert SequentialByValue().check(Recording(history(rows)), Budget()).verdict is Verdict.INVALID

@@ -45,9 +45,9 @@ def history(txns: Iterable[Txn]) -> History:
 
 
 def _event(index: int, time: int, invoke: int, txn: Txn) -> Event:
-    asked = [[f, key, None if f == "r" else what] for f, key, what in txn.steps]
+    argument = [[f, key, None if f == "r" else what] for f, key, what in txn.steps]
     kind = EventType.INVOKE if invoke else EventType.FAIL if txn.failed else EventType.OK
-    value = [list(step) for step in txn.steps] if kind is EventType.OK else asked
+    value = [list(step) for step in txn.steps] if kind is EventType.OK else argument
     return Event(index=index, time=time * 1_000_000, process=txn.process, type=kind, f="txn", value=value)
 
 

@@ -11,8 +11,8 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History
 from raftstorm.checkers.transactions import ListAppend, RwRegister
 from raftstorm.checkers.verdict import Result
-from tests.checkers.transactions.brute_force import explained
-from tests.checkers.transactions.simulated import LEVELS, Shape, shapes, simulate
+from tests.checkers.transactions.serial_oracle import explained
+from tests.checkers.transactions.simulated_databases import LEVELS, Shape, shapes, simulate
 from tests.dice import randoms
 
 SERIAL = {"serializable": "", "strong-session-serializable": "process", "strict-serializable": "realtime"}
@@ -20,18 +20,18 @@ SERIAL = {"serializable": "", "strong-session-serializable": "process", "strict-
 WRITES = ("append", "w")
 
 
-def judge(history: History, write: str, expected: str = "strict-serializable") -> Result:
+def check(history: History, write: str, expected: str = "strict-serializable") -> Result:
     checker = ListAppend(expected) if write == "append" else RwRegister(expected)
     return checker.check(Recording(history), Budget())
 
 
 def sound(rng: random.Random, write: str) -> None:
-    """And complete for lists, where all is read at the end."""
+    """Checks soundness, and also completeness for lists that are read at the end."""
     shape = rng.choice([*shapes(write, rng.choice([0.0, 0.1, 0.3]))])
     read_at_end = rng.random() < 0.5
     shape = Shape(**{**vars(shape), "read_at_end": read_at_end})
     history = simulate(rng, shape, rng.choice([*LEVELS]))
-    ruled_out = judge(history, write).details["ruled_out"]
+    ruled_out = check(history, write).details["ruled_out"]
     for model, order in SERIAL.items():
         possible = explained(history.operations, order)
         assert not (possible and model in ruled_out), f"{model} is possible"
@@ -39,9 +39,9 @@ def sound(rng: random.Random, write: str) -> None:
             assert possible or model in ruled_out, f"{model} is impossible"
 
 
-def never_accused(rng: random.Random, level: str, write: str) -> None:
+def assert_no_false_alarm(rng: random.Random, level: str, write: str) -> None:
     shape = Shape(write=write, txns=rng.randint(3, 40), processes=rng.randint(2, 6), keys="xyz", read_at_end=True)
-    result = judge(simulate(rng, shape, level), write)
+    result = check(simulate(rng, shape, level), write)
     assert level not in result.details["ruled_out"], result.details["anomalies"]
 
 
@@ -57,7 +57,7 @@ def test_invalid_means_that_no_serial_order_explains_it(write: str, rng: random.
 @given(rng=randoms)
 @settings(max_examples=12)
 def test_correct_databases_pass_their_own_level(level: str, write: str, rng: random.Random) -> None:
-    never_accused(rng, level, write)
+    assert_no_false_alarm(rng, level, write)
 
 
 @pytest.mark.slow
@@ -72,7 +72,7 @@ def test_serial_orders_on_many_seeds(write: str) -> None:
 @pytest.mark.parametrize("level", LEVELS)
 def test_databases_on_many_seeds(level: str, write: str) -> None:
     for seed in range(5_000):
-        with_seed(seed, lambda rng: never_accused(rng, level, write))
+        with_seed(seed, lambda rng: assert_no_false_alarm(rng, level, write))
 
 
 def with_seed(seed: int, check: object) -> None:

@@ -1,7 +1,6 @@
-"""docs/reference/transactions.md: each example shows the anomaly that it stands under, the table is that of models.py,
-and commands print what the page shows.
+"""Checks the examples, the table of levels and the command output in docs/reference/transactions.md.
 
-RAFTSTORM_WRITE_DOCS=1 .venv/bin/pytest tests/checkers/transactions/test_documentation.py     writes that anew
+Set RAFTSTORM_WRITE_DOCS=1 to regenerate the page.
 """
 
 from __future__ import annotations

@@ -18,11 +18,11 @@ from raftstorm.checkers.transactions.exact.search import Search
 from raftstorm.checkers.transactions.registers import Registers
 from raftstorm.checkers.transactions.table import tabulate
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.transactions.every_order import possible
-from tests.checkers.transactions.executions import satisfies
+from tests.checkers.transactions.adya_oracle import possible
+from tests.checkers.transactions.execution_oracle import satisfies
 from tests.checkers.transactions.histories import Txn, check_lists, check_registers, history, parse
-from tests.checkers.transactions.simulated import Shape, simulate
-from tests.checkers.transactions.test_levels import judge, some
+from tests.checkers.transactions.simulated_databases import Shape, simulate
+from tests.checkers.transactions.test_levels import check, random_history
 from tests.command import command
 
 CHECKS = {"w": check_registers, "append": check_lists}
@@ -111,10 +111,10 @@ def test_proven_verdicts_equal_adyas_definitions(write: str) -> None:
     """Covers read committed, and histories with failed transactions and corrupted reads."""
     verdicts = Counter[Verdict]()
     for seed in range(120):
-        recorded = some(seed, write)
+        recorded = random_history(seed, write)
         allowed = possible(recorded.operations)
         for level in ("read-committed", "strong-read-committed", "snapshot-isolation", "serializable"):
-            result = judge(recorded, write, level)
+            result = check(recorded, write, level)
             assert result.verdict is (Verdict.VALID if level in allowed else Verdict.INVALID), (seed, level)
             assert result.details["proven"]
             verdicts[result.verdict] += 1

@@ -14,46 +14,46 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.transactions import ListAppend, RwRegister
 from raftstorm.checkers.verdict import Anomaly, Result
-from tests.checkers.transactions.every_order import LEVELS, possible, reads_of
+from tests.checkers.transactions.adya_oracle import LEVELS, possible, reads_of
 from tests.checkers.transactions.histories import Txn, history
-from tests.checkers.transactions.simulated import LEVELS as DATABASES
-from tests.checkers.transactions.simulated import Shape, simulate
+from tests.checkers.transactions.simulated_databases import LEVELS as DATABASES
+from tests.checkers.transactions.simulated_databases import Shape, simulate
 
 Write = tuple[str, str, int]
 WRITES = ("append", "w")
-MOST_WRITES = 6
-"""Of which every order is tried."""
+MAX_WRITES = 6
+"""The brute force tries every order of this many writes."""
 
 
-def some(seed: int, write: str) -> History:
-    """A small history, broken or not: of a database of some level, perhaps with wrong answers."""
+def random_history(seed: int, write: str) -> History:
+    """Generates a small history from a random database, perhaps with corrupted reads."""
     rng = random.Random(seed)
     while True:
         shape = Shape(
             write=write,
             txns=rng.randint(3, 6),
-            most_steps=rng.randint(1, 3),
+            max_steps=rng.randint(1, 3),
             keys=rng.choice(["x", "xy", "xy"]),
             unknown=rng.choice([0.1, 0.4]),
             wrong=0.2,
             read_at_end=rng.random() < 0.3,
         )
         found = simulate(rng, shape, rng.choice([*DATABASES]))
-        if sum(step[0] != "r" for txn in found.operations for step in txn.value) <= MOST_WRITES:
+        if sum(step[0] != "r" for txn in found.operations for step in txn.value) <= MAX_WRITES:
             return found
 
 
-def judge(recorded: History, write: str, expected: str = "strict-serializable") -> Result:
+def check(recorded: History, write: str, expected: str = "strict-serializable") -> Result:
     checker = ListAppend(expected) if write == "append" else RwRegister(expected)
     return checker.check(Recording(recorded), Budget())
 
 
 def compared(write: str, seeds: range) -> tuple[Counter[str], Counter[str]]:
-    """How many histories are broken at each level, and of how many of them that is not seen."""
+    """Counts the histories that violate each level, and those among them that the checker misses."""
     broken, missed = Counter[str](), Counter[str]()
     for seed in seeds:
-        recorded = some(seed, write)
-        ruled_out = set(judge(recorded, write).details["ruled_out"])
+        recorded = random_history(seed, write)
+        ruled_out = set(check(recorded, write).details["ruled_out"])
         explained = possible(recorded.operations)
         assert not explained & ruled_out, f"seed {seed}: {explained & ruled_out} are possible"
         broken.update(LEVELS.keys() - explained)
@@ -69,7 +69,7 @@ def test_levels_agree_with_brute_force(write: str) -> None:
 
 
 def proves(recorded: History, anomaly: Anomaly) -> bool:
-    """Whether the anomaly's operations alone rule out strict serializability, whoever wrote what else they read."""
+    """Returns True if the anomaly's operations alone rule out strict serializability."""
     kept = [operation for operation in recorded.operations if operation.invoked in anomaly.operations]
     unseen = written(recorded.operations) & set(read(kept)) - written(kept)
     strangers = [Txn(-1 - at, -1, None, [[f, key, what]]) for at, (f, key, what) in enumerate(sorted(unseen))]
@@ -90,23 +90,23 @@ def read(operations: Sequence[Operation]) -> Iterator[Write]:
         yield from (("append", key, each) for each in seen) if isinstance(seen, list) else [("w", key, seen)]
 
 
-def evidence_is_whole(write: str, seeds: range) -> Counter[str]:
-    told = Counter[str]()
+def assert_self_contained(write: str, seeds: range) -> Counter[str]:
+    reported = Counter[str]()
     for seed in seeds:
-        recorded = some(seed, write)
-        for anomaly in judge(recorded, write).anomalies:
+        recorded = random_history(seed, write)
+        for anomaly in check(recorded, write).anomalies:
             assert proves(recorded, anomaly), f"seed {seed}: {anomaly.text}"
-            told[anomaly.kind] += 1
-    return told
+            reported[anomaly.kind] += 1
+    return reported
 
 
 @pytest.mark.parametrize("write", WRITES)
 def test_the_operations_of_an_anomaly_prove_it(write: str) -> None:
-    assert len(evidence_is_whole(write, range(200))) > 5
+    assert len(assert_self_contained(write, range(200))) > 5
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("write", WRITES)
-@pytest.mark.parametrize("check", [compared, evidence_is_whole])
-def test_at_length(check: Callable[[str, range], object], write: str) -> None:
+@pytest.mark.parametrize("check", [compared, assert_self_contained])
+def test_on_many_seeds(check: Callable[[str, range], object], write: str) -> None:
     check(write, range(200, 10_000))

@@ -15,7 +15,7 @@ LISTS = [
     ("0 1-2 rx; 1 3-4 ax1; 0 5-6 rx1", {}),
     ("0 1-4 ax1; 1 2-3 rx", {}),
     ("0 1-4 ax1; 1 2-3 rx1", {}),
-    # Unknown transactions count once somebody has seen them, with all that they wrote.
+    # An indeterminate transaction committed, with all its writes, if any of them was read.
     ("0 1- ax1 ay1; 1 2-3 rx; 1 4-5 rx", {}),
     ("0 1- ax1 ay1; 1 2-3 rx1; 1 4-5 ry1", {}),
     ("0 1- ax1 ay1; 1 2-3 rx1; 1 4-5 ry", {"G-single-process": 1}),
@@ -29,13 +29,13 @@ LISTS = [
     ("0 0- ax1 ay1; 1 0-9 ax2 ay2; 2 10-11 rx1,2 ry2,1", {"G1c": 1}),
     ("0 0-1 ax1; 0 2-3 ax2; 1 9-10 rx2,1", {"G0-process": 1}),
     ("0 0-1 ax1; 1 2-3 ax2; 2 9-10 rx2,1", {"G0-realtime": 1}),
-    # G1c: information in a circle.
+    # G1c: circular information flow.
     ("0 0-9 ax1 ry1; 1 0-9 ay1 rx1", {"G1c": 1}),
     ("0 0-9 ax1 ry1; 1 0-9 ay1 rx", {}),
     ("0 0-1 rx1; 0 2-3 ax1", {"G1c-process": 1}),
     ("0 0-1 rx1; 1 2-3 ax1", {"G1c-realtime": 1}),
     ("0 0-2 rx1; 1 1-3 ax1", {}),
-    # G-single: a circle with one rw.
+    # G-single: a cycle with one rw.
     ("0 0-9 ax1 ay1; 1 0-9 rx1 ry", {"G-single": 1}),
     ("0 0-9 ax1 ay1; 1 0-9 rx1 ry1", {}),
     ("0 0-1 ax1; 0 2-3 rx", {"G-single-process": 1}),
@@ -69,7 +69,7 @@ LISTS = [
     ("0 0-9 rx ax1; 1 0-9 rx ax2; 2 10-11 rx1,2", {"lost-update": 1, "G-single": 1}),
     ("0 0-9 rx ax1; 1 0-9 rx ax2", {"lost-update": 1, "G2-item": 1}),
     ("0 0-9 rx ax1; 1 0-9 rx1 ax2", {}),
-    # Lists that are no lists of appends.
+    # Lists that no sequence of appends produces.
     ("0 0-9 ax1; 1 0-9 rx1,1", {"duplicate-elements": 1}),
     ("0 0-9 ax1; 1 0-9 rx7", {"garbage-read": 1}),
     ("0 0-9 ax1; 1 0-9 ax2; 2 0-9 rx1; 3 0-9 rx2", {"incompatible-order": 1}),
@@ -193,7 +193,7 @@ EACH_LEVEL = [
 
 @pytest.mark.parametrize(("text", "valid", "invalid", "unknown"), EACH_LEVEL)
 def test_each_level(text: str, valid: str, invalid: str, unknown: str) -> None:
-    """Of lists; and of registers, where the history does not show what they cannot."""
+    """Checks lists, and also registers where they reveal the same anomaly."""
     of_registers = [] if "," in text else [(check_registers, text.replace(" a", " w"))]
     for check, written in [(check_lists, text), *of_registers]:
         for levels, verdict in ((valid, Verdict.VALID), (invalid, Verdict.INVALID), (unknown, Verdict.UNKNOWN)):
@@ -201,8 +201,8 @@ def test_each_level(text: str, valid: str, invalid: str, unknown: str) -> None:
                 assert check(parse(written), level).verdict is verdict, level
 
 
-def test_names_of_elle() -> None:
-    """Each name by which Elle knows a model of transactions, as a keyword too."""
+def test_elle_level_names() -> None:
+    """Elle's level names are accepted, also as keywords."""
     names = "PL-1 PL-2 PL-2L PL-2+ PL-2.99 PL-3 PL-3U PL-CS PL-FCV PL-MSR PL-SI PL-SS strong-PL-1 strong-session-PL-2"
     for name in [*names.split(), "causal-cerone", "conflict-serializable", "strong-serializable", "view-serializable"]:
         assert canonical_model(f":{name}") == canonical_model(name)
@@ -229,7 +229,7 @@ def test_names_of_elle() -> None:
         ("G-single-realtime", {"strong-session-serializable", "strong-read-committed"}),
     ],
 )
-def test_models_that_an_anomaly_leaves(anomaly: str, left: set[str]) -> None:
+def test_levels_that_an_anomaly_allows(anomaly: str, left: set[str]) -> None:
     assert left <= not_ruled_out([anomaly])
     assert not set(not_ruled_out([anomaly])) & ruled_out([anomaly])
 

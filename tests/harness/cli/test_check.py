@@ -44,7 +44,7 @@ pytestmark = pytest.mark.usefixtures("in_a_folder_of_its_own")
 
 
 def checked(capsys: pytest.CaptureFixture[str], text: str | bytes, *arguments: str) -> tuple[int, dict[str, Any], str]:
-    """Exit code, the object of --json (empty where there is none), stderr."""
+    """Returns the exit code, the --json object (empty if there is none) and stderr."""
     Path("history").write_bytes(text.encode() if isinstance(text, str) else text)
     code = command("check", "history", "--json", *arguments)
     out, err = capsys.readouterr()
@@ -84,16 +84,16 @@ def test_verdicts(text: str, arguments: list[str], code: int, format_: str, caps
 
 
 def several_modes(mode_of_last: str) -> str:
-    """Ten times a write, a compare-and-set and four reads of its value in each mode; at last a read of what is old."""
+    """Builds ten rounds of a write, a compare-and-set and reads in every mode, followed by one stale read."""
     events: list[dict[str, Any]] = []
 
     def done(process: int, f: str, value: Any, log_index: int, mode: str | None = None) -> None:
-        asked = {} if mode is None else {"read": mode}
+        argument = {} if mode is None else {"read": mode}
         seen = {"log_index": log_index, "node": "n1"} | ({"min_index": 0} if mode == "sequential" else {})
         for type_ in ("invoke", "ok"):
             place = {"index": len(events), "time": len(events), "process": process, "type": type_}
             known = {"value": value, **seen} if type_ == "ok" else {"value": None if f == "read" else value}
-            events.append({**place, "f": f, "key": "r1", **known, **asked})
+            events.append({**place, "f": f, "key": "r1", **known, **argument})
 
     for number in range(10):
         done(0, "write", 10 * number, 2 * number + 1)
@@ -134,7 +134,7 @@ def test_json_output(capsys: pytest.CaptureFixture[str]) -> None:
     assert "process 1 read 2" in anomaly["text"]
 
 
-def test_piped_in(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_standard_input(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(EDN.encode())))
     assert command("check", "-", "--model", "register", "--json") == 1
     assert json.loads(capsys.readouterr().out)["source"] == "standard input"
@@ -155,7 +155,7 @@ def test_a_report(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_a_report_that_cannot_be_written(capsys: pytest.CaptureFixture[str]) -> None:
-    """The verdict is told first."""
+    """The verdict is printed before the error."""
     Path("history").write_text(EDN)
     assert command("check", "history", "--model", "register", "--out", "no/such/folder.html", "--json") == 3
     out, err = capsys.readouterr()
@@ -229,8 +229,8 @@ def test_no_such_file(capsys: pytest.CaptureFixture[str]) -> None:
     assert "There is no file nowhere.edn, and no run of that name in results/runs." in capsys.readouterr().err
 
 
-def test_a_run_by_a_model(capsys: pytest.CaptureFixture[str]) -> None:
-    """What it was checked before is left as it is."""
+def test_a_stored_run_against_a_model(capsys: pytest.CaptureFixture[str]) -> None:
+    """The run's stored verdict is unchanged."""
     folder = Path("results/runs/one")
     folder.mkdir(parents=True)
     (folder / "history.jsonl").write_text(OURS)
@@ -281,8 +281,7 @@ def test_wall_clock_times_give_a_small_report(tmp_path: Path) -> None:
     assert page.stat().st_size < 10_000_000
 
 
-def test_times_that_go_back_get_a_remark(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    """In our own format too, short and long."""
+def test_backward_timestamps_get_a_remark(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     lines = OURS.splitlines()
     for copies in (1, 12_000):
         path = tmp_path / f"{copies}.jsonl"

@@ -24,7 +24,7 @@ from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads.follower_reads import WORKLOAD as FOLLOWER_READS
 from raftstorm.workloads.register import WORKLOAD as REGISTER
 from tests.harness.nemesis.fakes import FakeCluster
-from tests.workloads.memory import MemorySystem, make_nodes
+from tests.workloads.memory_system import MemorySystem, make_nodes
 
 KINDS = load_kinds(["partition", "kill", "pause", "clock"])
 EXPERIMENT = Experiment(nodes=5, time_limit=20.0, concurrency="3", rate=20.0, call_timeout=1.0)

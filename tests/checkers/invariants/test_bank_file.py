@@ -1,4 +1,4 @@
-"""The bank of a lone history: examples, and against every choice of the transfers that a read may show."""
+"""Tests the bank checker for files on examples, and against every subset of transfers."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.bank_file import BankFromFile, accept_initial
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.invariants.histories import check, did, history, kinds, lost, play
-from tests.checkers.invariants.test_bank import INITIAL, Accounts, changed, moved, read, transfer
+from tests.checkers.invariants.histories import check, completed, history, kinds, lost, simulate
+from tests.checkers.invariants.test_bank import INITIAL, Accounts, corrupt, moved, read, transfer
 
 
 @pytest.mark.parametrize(
@@ -27,11 +27,11 @@ from tests.checkers.invariants.test_bank import INITIAL, Accounts, changed, move
         (BankFromFile(negative_allowed=True), [read(0, 5, 6, -1), read(0, 5, 6, -1)], []),
         # An old state is a snapshot too,
         (BankFromFile(), [read(0, 5, 5, 0), transfer(0, "a", "b", 3), read(1, 5, 5, 0), read(1, 2, 8, 0)], []),
-        # half a transfer is none, nor is one that failed.
+        # but a partial or failed transfer is not.
         (BankFromFile(), [read(0, 5, 5, 0), transfer(0, "a", "b", 3), read(1, 3, 7, 0)], ["no-snapshot"]),
         # An empty account need not be shown.
-        (BankFromFile(), [read(0, 5, 5, 0), did(0, "read", answer={"a": 5, "b": 5})], []),
-        # What was there before the first transfer is not known here: any beginning would do.
+        (BankFromFile(), [read(0, 5, 5, 0), completed(0, "read", response={"a": 5, "b": 5})], []),
+        # The initial balances are unknown here, so any would do.
         (BankFromFile(), [transfer(0, "a", "b", 3), read(1, 3, 7, 0), read(1, 4, 6, 0)], []),
         (BankFromFile(INITIAL), [transfer(0, "a", "b", 3), read(1, 3, 7, 0)], ["no-snapshot"]),
         (BankFromFile(INITIAL), [lost(0, "transfer", moved("a", "b", 3)), read(1, 2, 8, 0)], []),
@@ -64,9 +64,9 @@ def test_the_read_that_shows_the_total_is_evidence() -> None:
 @pytest.mark.parametrize(
     "steps",
     [
-        did(0, "transfer", 5),
-        did(0, "transfer", moved("a", "b", 0) | {"amount": 0.5}),
-        did(0, "read", answer={"a": 0.5}),
+        completed(0, "transfer", 5),
+        completed(0, "transfer", moved("a", "b", 0) | {"amount": 0.5}),
+        completed(0, "read", response={"a": 0.5}),
     ],
 )
 def test_malformed_operations_are_rejected(steps: Any) -> None:
@@ -97,12 +97,12 @@ def explained(shown: Operation, transfers: list[Operation]) -> bool:
 
 
 def against_every_choice(seed: int) -> bool:
-    """Whether the history was wrong."""
-    dice = Random(seed)
-    played = play(Accounts, dice, steps=dice.randrange(50))
+    """Compares with the brute force, and returns True if the history was invalid."""
+    rng = Random(seed)
+    played = simulate(Accounts, rng, steps=rng.randrange(50))
     for initial in (INITIAL, None):
         assert check(BankFromFile(initial), played).verdict is not Verdict.INVALID, f"seed {seed}"
-    mutated = changed(played, dice)
+    mutated = corrupt(played, rng)
     possible = [op for op in mutated.operations if op.outcome is not EventType.FAIL]
     transfers = [op for op in possible if op.f == "transfer"]
     reads = [op for op in possible if op.f == "read" and op.outcome is EventType.OK]

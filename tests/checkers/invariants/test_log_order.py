@@ -7,22 +7,22 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.invariants import LogOrder
-from tests.checkers.invariants.histories import call, check, did, history, kinds, lost, ok
+from tests.checkers.invariants.histories import call, check, completed, history, kinds, lost, ok
 
 
 def send(process: int, message: int) -> Any:
-    return did(process, "send", message)
+    return completed(process, "send", message)
 
 
 def read(process: int, *messages: int) -> Any:
-    return did(process, "read", answer=list(messages))
+    return completed(process, "read", response=list(messages))
 
 
 @pytest.mark.parametrize(
     ("steps", "verdict", "found"),
     [
         ([send(0, 1), send(0, 2), read(1), read(1, 1), read(1, 1, 2)], "valid", []),
-        ([send(0, 1), send(0, 2), read(1, 1, 2), read(1, 1)], "valid", []),  # old, and no other story
+        ([send(0, 1), send(0, 2), read(1, 1, 2), read(1, 1)], "valid", []),  # stale but consistent
         ([call(0, "send", 1), call(1, "send", 2), ok(0), ok(1), read(2, 2, 1)], "valid", []),
         (
             [call(0, "send", 1), call(1, "send", 2), ok(0), ok(1), read(2, 2, 1), read(3, 1)],
@@ -32,7 +32,7 @@ def read(process: int, *messages: int) -> Any:
         ([lost(0, "send", 1), lost(1, "send", 2), read(2, 1), read(3, 2)], "invalid", ["orders-differ"]),
         ([send(0, 1), send(0, 2), read(1, 2, 1)], "invalid", ["reordered"]),
         ([lost(0, "send", 1), send(1, 2), read(1, 2, 1)], "valid", []),  # it came late
-        ([lost(0, "send", 1), send(1, 2), send(2, 1), read(1, 1, 2)], "valid", []),  # the first send did it
+        ([lost(0, "send", 1), send(1, 2), send(2, 1), read(1, 1, 2)], "valid", []),  # the first send took effect
         ([send(0, 1), send(0, 2), send(0, 1), read(1, 2, 1)], "invalid", ["reordered"]),
         ([send(0, 1)], "unknown", []),
     ],

@@ -1,4 +1,4 @@
-"""The brute force for what linearizability says: tries every order of a few operations."""
+"""A brute-force linearizability oracle that tries every order of a few operations."""
 
 from __future__ import annotations
 
@@ -9,12 +9,11 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 
 Apply = Callable[[Any, Operation], tuple[bool, Hashable]]
-"""State and operation to: whether its response is right (always, if it has none), and the state after it."""
+"""Maps a state and an operation to whether the response is legal, and the next state."""
 
 
 def has_order(operations: Sequence[Operation], state: Hashable, apply: Apply) -> bool:
-    """Whether some order explains every response. Operations that certainly failed are left out; indeterminate ones may
-    be."""
+    """Returns True if some order explains every response. Indeterminate operations are optional."""
     by_index = {op.invoked: op for op in operations if op.outcome is not EventType.FAIL}
     return _explained(by_index, frozenset(by_index), state, apply, set())
 
@@ -27,9 +26,9 @@ def _explained(
     if (left, state) in tried:
         return False
     tried.add((left, state))
-    first_answer = min(by_index[index].returned for index in left)
+    first_response = min(by_index[index].returned for index in left)
     for index in sorted(left):
-        if index < first_answer:
+        if index < first_response:
             right, after = apply(state, by_index[index])
             if right and _explained(by_index, left - {index}, after, apply, tried):
                 return True

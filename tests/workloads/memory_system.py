@@ -1,7 +1,7 @@
-"""A key-value system in memory, for a virtual world: servers that speak lines, one log behind them all.
+"""An in-memory key-value system for simulated runs.
 
-The log stands where consensus would: every write is appended to it at once, and each node applies it a while later, in
-order. So the nodes lag behind each other as followers do, and nothing else can go wrong but what a test asks for.
+One shared log replaces consensus. Writes are appended to it immediately, and each node applies them after a delay.
+Nodes therefore lag like followers, and nothing else goes wrong unless a test enables a bug.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from raftstorm.harness.systems.raft.client import NumberedCommand
 from raftstorm.harness.systems.raft.operations import RaftOperations
 from raftstorm.harness.world import Connection, Disconnected, Unreachable, World
 from raftstorm.harness.world.virtual import Server, VirtualWorld
-from tests.workloads.objects import Objects
+from tests.workloads.memory_state import Objects
 
 PORT = 8000
 
@@ -84,20 +84,20 @@ class MemorySystem:
             while True:
                 request = msgspec.json.decode(await connection.receive())
                 self.requests.append({"node": name, **request})
-                answer = await self._answer(self._replicas[name], request)
-                connection.send(msgspec.json.encode(answer) + b"\n")
+                response = await self._respond(self._replicas[name], request)
+                connection.send(msgspec.json.encode(response) + b"\n")
 
-    async def _answer(self, replica: Replica, request: dict[str, Any]) -> dict[str, Any]:
+    async def _respond(self, replica: Replica, request: dict[str, Any]) -> dict[str, Any]:
         if request["op"] == "read":
             return await self._read(replica, request)
         if request["op"] == "watch":
             return await self._watch(replica, request)
         before = dict(self._objects.state)
-        answer = self._objects.perform(request)
+        response = self._objects.perform(request)
         if self._objects.commands > len(self.log):
             state = self._objects.state
             self._append({key: value for key, value in state.items() if before.get(key) != value})
-        return answer
+        return response
 
     def _append(self, changed: dict[str, Any]) -> None:
         self.log.append(changed)
@@ -119,7 +119,7 @@ class MemorySystem:
         return {"value": _read(replica.state, request), "index": replica.applied}
 
     async def _watch(self, replica: Replica, request: dict[str, Any]) -> dict[str, Any]:
-        """As long as it was said, until something is there to tell."""
+        """Waits for an event, up to the requested time."""
         wanted = len(self.log) if request["newest"] else request["after"] + 1
         ends = self._world.now() + int(request["seconds"] * 1e9)
         while replica.applied < wanted and self._world.now() < ends:
@@ -130,7 +130,7 @@ class MemorySystem:
             for key, value in changed.items()
             if index > request["after"] and key.startswith(request["prefix"])
         ]
-        return {"value": spoil(events, self._bug), "index": replica.applied}
+        return {"value": corrupt_events(events, self._bug), "index": replica.applied}
 
     # The System protocol.
 
@@ -157,8 +157,8 @@ class MemorySystem:
         return {}
 
 
-def spoil(events: list[Any], bug: str | None) -> list[Any]:
-    """What a watcher is told, in a system with this bug."""
+def corrupt_events(events: list[Any], bug: str | None) -> list[Any]:
+    """Corrupts the events that a watcher receives, according to the bug."""
     if bug == "drops-events":
         return [event for event in events if event[0] % 10 or event is events[-1]]
     if bug == "repeats-events" and len(events) > 2:
@@ -174,7 +174,7 @@ def _read(state: dict[str, Any], request: dict[str, Any]) -> Any:
 
 
 class MemorySession(RaftOperations):
-    """One request at a time; a new connection after one that broke or did not answer."""
+    """Sends one request at a time, and reconnects after an error or timeout."""
 
     def __init__(self, world: World, node: Node, timeout_s: float, session: str, objects: Objects) -> None:
         self.session = session
@@ -187,17 +187,17 @@ class MemorySession(RaftOperations):
         self._kept: dict[str, int] = {}
 
     async def acquire_kept(self, key: str, seconds: float) -> Response:
-        answer = await self.acquire(key)
-        self._kept[key] = answer.value
-        return answer
+        response = await self.acquire(key)
+        self._kept[key] = response.value
+        return response
 
     async def publish(self, key: str, message: Any, *, name: str | None = None) -> Response:
-        answer = await self._command({"op": "publish", "key": key, "message": message, "name": name})
-        return Response(value=message, log_index=answer["index"])
+        response = await self._command({"op": "publish", "key": key, "message": message, "name": name})
+        return Response(value=message, log_index=response["index"])
 
     async def published(self, key: str, *, mode: str, min_index: int = 0) -> Response:
-        answer = await self._read({"key": key}, mode, min_index)
-        return Response(value=answer["value"] or [], log_index=answer["index"])
+        response = await self._read({"key": key}, mode, min_index)
+        return Response(value=response["value"] or [], log_index=response["index"])
 
     async def watch(self, prefix: str, *, after: int, seconds: float) -> Response:
         return await self._watched(prefix, after, seconds, newest=False)
@@ -206,9 +206,9 @@ class MemorySession(RaftOperations):
         return await self._watched(prefix, 0, self._timeout_s, newest=True)
 
     async def _watched(self, prefix: str, after: int, seconds: float, *, newest: bool) -> Response:
-        asked = {"op": "watch", "prefix": prefix, "after": after, "seconds": seconds, "newest": newest}
-        answer = await self._call(asked)
-        return Response(value=answer["value"], log_index=answer["index"])
+        argument = {"op": "watch", "prefix": prefix, "after": after, "seconds": seconds, "newest": newest}
+        response = await self._call(argument)
+        return Response(value=response["value"], log_index=response["index"])
 
     async def next_number(self, session: str | None = None) -> CommandId:
         await self._connected()
@@ -218,7 +218,7 @@ class MemorySession(RaftOperations):
         return NumberedCommand(self, number)  # type: ignore[arg-type]
 
     def close(self) -> None:
-        """What was kept alive ends."""
+        """Releases the locks that this session was renewing."""
         for key, token in self._kept.items():
             self._objects.end_lock(key, token)
         self._kept.clear()
@@ -244,16 +244,16 @@ class MemorySession(RaftOperations):
         try:
             async with self._world.timeout(self._timeout_s):
                 connection.send(msgspec.json.encode(request) + b"\n")
-                answer: dict[str, Any] = msgspec.json.decode(await connection.receive())
+                response: dict[str, Any] = msgspec.json.decode(await connection.receive())
         except Disconnected as error:
             self._drop()
             raise Indefinite("disconnected") from error
         except TimeoutError as error:
             self._drop()
             raise Indefinite("timeout") from error
-        if "error" in answer:
-            raise Refused(answer["error"])
-        return answer
+        if "error" in response:
+            raise Refused(response["error"])
+        return response
 
     async def _connected(self) -> Connection:
         if self._connection is None:

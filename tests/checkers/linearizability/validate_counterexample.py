@@ -1,21 +1,17 @@
-"""Verifies a counterexample by trying every order of its operations.
+"""Verifies a counterexample by trying every order of its operations. It shares no code with the checker.
 
-Like validate.py, this is the small program that has to be right when the clever ones may not be, and shares nothing
-with them. It takes operations as recorded and the invocation indexes of those that are said to contradict each other,
-the core. Everything else is made so weak that whatever explains the history explains what is left:
+The counterexample's operations are its core. All others are weakened, so that any linearization of the history is also
+one of what remains:
 
-- what failed did not happen, and observations are left out;
-- any other write, compare-and-set or append may happen once at any moment after its invocation, or never; a
-  compare-and-set then needs no expected value, and one from a value to itself is left out, for it changes nothing.
+- Failed operations and observations are dropped.
+- Other updates may happen once at any time after their invocation, or never. A compare-and-set loses its expected
+  value, and is dropped if it changes nothing.
 
-Where the history's beginning was cut off before some event, less is known: what had returned by then is gone, what was
-open may have happened before or after, and the register may hold anything. Or one of several situations is known to
-have been there before some event, each a value and the open operations that had happened: then what had returned is
-gone too, and the rest has to follow from one of them.
+After a cut, earlier operations are dropped, open ones may have happened on either side, and the register may hold any
+value. Alternatively the history starts from one of several known states.
 
-If even so no order exists, the core is a contradiction. Of the others only those are tried that lead to a state which
-the core needs and are followed by what needs it, for any other could as well not have happened; and of several that do
-the same, the one that was sent first.
+If there is still no order, the core is a violation. A weakened operation is tried only if the core then needs its
+effect, and of several equal ones only the first.
 """
 
 from __future__ import annotations
@@ -29,16 +25,16 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 
-MOST_STEPS: Final = 1_000_000
-"""Situations that are tried, times the size of the core. A core that needs more is not accepted."""
+MAX_STEPS: Final = 1_000_000
+"""The limit on states times core size. A core that exceeds it is rejected."""
 
 
 class TooLarge(Exception):
-    """More situations than anybody wants to try."""
+    """Raised when the search exceeds its limit."""
 
 
-class _Deed(NamedTuple):
-    """What an operation needs (a list of one value, or of none) and what it does to a state."""
+class _Effect(NamedTuple):
+    """The value that an operation requires, if any, and its effect."""
 
     required_values: tuple[Any, ...]
     refuses: tuple[Any, ...]
@@ -51,8 +47,7 @@ class _Deed(NamedTuple):
 
 
 Known = Mapping[str, Any]
-"""`event`, and `situations`: each with `held` (not there: something that the core does not need), `happened`, and
-`perhaps`, writes that may have happened or not."""
+"""The anomaly's `known` details: the possible states before `event` (see prefix_states.py)."""
 
 
 def core_flaw(
@@ -62,8 +57,7 @@ def core_flaw(
     cut: int | None = None,
     known: Known | None = None,
 ) -> str | None:
-    """Why these operations do not contradict each other, or are not all needed; None if they do and are. `cut`: the
-    event before which everything was cut off; `known`: what was there before some event, taken as true."""
+    """Returns why the core is not a minimal violation, or None if it is. `cut` and `known` are taken as given."""
     sent = {operation.invoked for operation in operations if operation.outcome is not EventType.FAIL}
     if not core or len(set(core)) != len(core) or not sent.issuperset(core):
         return "the core is not a set of operations that may have happened"
@@ -78,7 +72,7 @@ def core_flaw(
             if not possible(operations, [other for other in core if other != index], initial, cut, known):
                 return f"operation {index} is not needed"
     except TooLarge:
-        return f"more than {MOST_STEPS} steps would have to be tried"
+        return f"more than {MAX_STEPS} steps would have to be tried"
     return None
 
 
@@ -93,65 +87,63 @@ def possible(
     if known is None:
         return _possible(operations, core, cut, [canonical(initial)] if cut is None else None)
     left = [operation for operation in operations if operation.returned >= known["event"]]
-    for situation in known["situations"]:
-        start = canonical(situation["held"]) if "held" in situation else ("something else",)
-        for happened in _choices(situation):
+    for possible_state in known["situations"]:
+        start = canonical(possible_state["held"]) if "held" in possible_state else ("something else",)
+        for happened in _choices(possible_state):
             rest = [operation for operation in left if operation.invoked not in happened]
             if _possible(rest, core, None, [start]):
                 return True
     return False
 
 
-def _choices(situation: Mapping[str, Any]) -> Iterator[set[int]]:
-    """What may have happened."""
-    perhaps = situation["perhaps"]
+def _choices(possible_state: Mapping[str, Any]) -> Iterator[set[int]]:
+    perhaps = possible_state["perhaps"]
     for size in range(len(perhaps) + 1):
         for some in combinations(perhaps, size):
-            yield {*situation["happened"], *some}
+            yield {*possible_state["happened"], *some}
 
 
 def _possible(
     operations: Sequence[Operation], core: Sequence[int], cut: int | None, starts: Sequence[Any] | None
 ) -> bool:
-    """`starts`: None for anything."""
+    """Searches from the given states, or from any state if `starts` is None."""
     inside, chosen = set(core), []
     others: dict[tuple[Any, ...], list[int]] = {}
     for operation in operations:
         if operation.outcome is EventType.FAIL or (cut is not None and operation.returned < cut):
             continue
         if operation.invoked in inside:
-            chosen.append(_deed(operation))
+            chosen.append(_effect(operation))
         elif (weak := _weak(operation)) is not None:
             others.setdefault(weak, []).append(operation.invoked)
-    return _Orders(chosen, others).possible(_anything(chosen) if starts is None else starts)
+    return _Orders(chosen, others).possible(_possible_values(chosen) if starts is None else starts)
 
 
-def _anything(core: Sequence[_Deed]) -> Sequence[Any]:
-    """What the register may hold, as far as it makes a difference to the core: what is needed, what appends can make
-    that of, or something else."""
-    needed = {value for deed in core for value in deed.required_values}
+def _possible_values(core: Sequence[_Effect]) -> Sequence[Any]:
+    """Returns the register values that the core can distinguish."""
+    needed = {value for effect in core for value in effect.required_values}
     beginnings = {value[:end] for value in needed if isinstance(value, str) for end in range(len(value))}
     return [*needed, *beginnings, ("something else",)]
 
 
-def _deed(operation: Operation) -> _Deed:
+def _effect(operation: Operation) -> _Effect:
     f, value, ok = operation.f, operation.value, operation.outcome is EventType.OK
     when = operation.invoked, operation.returned, ok
     if f in ("read", "get"):
-        return _Deed((canonical(value),), (), (), None, *when)
+        return _Effect((canonical(value),), (), (), None, *when)
     if f in ("write", "put"):
-        return _Deed((), (), (canonical(value),), None, *when)
+        return _Effect((), (), (canonical(value),), None, *when)
     if f == "append":
-        return _Deed((), (), (), value, *when)
+        return _Effect((), (), (), value, *when)
     expected, new = map(canonical, value)
     if ok and not operation.matched:
         assert operation.completion is not None
-        return _Deed((canonical(operation.completion.actual),), (expected,), (), None, *when)
-    return _Deed((expected,), (), (new,), None, *when)
+        return _Effect((canonical(operation.completion.actual),), (expected,), (), None, *when)
+    return _Effect((expected,), (), (new,), None, *when)
 
 
 def _weak(operation: Operation) -> tuple[Any, ...] | None:
-    """('put', value) or ('append', text); None where nothing is left of it."""
+    """Returns the weakened effect, ('put', value) or ('append', text), or None."""
     if operation.f == "append":
         return "append", operation.value
     if operation.f in ("write", "put"):
@@ -164,14 +156,13 @@ def _weak(operation: Operation) -> tuple[Any, ...] | None:
 
 @dataclass
 class _Orders:
-    core: Sequence[_Deed]
+    core: Sequence[_Effect]
     others: dict[tuple[Any, ...], list[int]]
-    """What it does -> when each that does it was sent."""
+    """Maps each weakened effect to the invocation indexes of its operations."""
 
     def possible(self, starts: Sequence[Any]) -> bool:
-        """Depth first, no situation twice: what is left of the core, how many others of each kind happened, the
-        state, and whether one of the others has just happened, so that somebody has to see it."""
-        tried = {_Situation(frozenset(range(len(self.core))), frozenset(), start, False) for start in starts}
+        """Searches depth-first with memoization."""
+        tried = {_SearchState(frozenset(range(len(self.core))), frozenset(), start, False) for start in starts}
         todo = list(tried)
         while todo:
             here = todo.pop()
@@ -180,20 +171,20 @@ class _Orders:
             fresh = {*self._core_next(here), *self._others_next(here)} - tried
             tried |= fresh
             todo += fresh
-            if len(tried) * len(self.core) > MOST_STEPS:
+            if len(tried) * len(self.core) > MAX_STEPS:
                 raise TooLarge
         return False
 
-    def _core_next(self, here: _Situation) -> Iterator[_Situation]:
+    def _core_next(self, here: _SearchState) -> Iterator[_SearchState]:
         first_return = min(self.core[at].returned for at in here.left)
         for at in here.left:
-            deed = self.core[at]
-            fits = all(here.state == value for value in deed.required_values) and here.state not in deed.refuses
-            idle = here.unseen and not deed.required_values and deed.appends is None
-            if deed.invoked < first_return and fits and not idle:
-                yield _Situation(here.left - {at}, here.used, _after(here.state, deed), False)
+            effect = self.core[at]
+            fits = all(here.state == value for value in effect.required_values) and here.state not in effect.refuses
+            idle = here.unseen and not effect.required_values and effect.appends is None
+            if effect.invoked < first_return and fits and not idle:
+                yield _SearchState(here.left - {at}, here.used, _after(here.state, effect), False)
 
-    def _others_next(self, here: _Situation) -> Iterator[_Situation]:
+    def _others_next(self, here: _SearchState) -> Iterator[_SearchState]:
         first_return = min(self.core[at].returned for at in here.left)
         wanted = {value for at in here.left for value in self.core[at].required_values}
         used = dict(here.used)
@@ -203,20 +194,20 @@ class _Orders:
                 continue
             after = other[1] if other[0] == "put" else _joined(here.state, other[1])
             if any(_leads_to(after, value) for value in wanted):
-                yield _Situation(here.left, frozenset({**used, other: count + 1}.items()), after, True)
+                yield _SearchState(here.left, frozenset({**used, other: count + 1}.items()), after, True)
 
 
-class _Situation(NamedTuple):
+class _SearchState(NamedTuple):
     left: frozenset[int]
     used: frozenset[Any]
     state: Any
     unseen: bool
 
 
-def _after(state: Any, deed: _Deed) -> Any:
-    if deed.puts:
-        return deed.puts[0]
-    return state if deed.appends is None else _joined(state, deed.appends)
+def _after(state: Any, effect: _Effect) -> Any:
+    if effect.puts:
+        return effect.puts[0]
+    return state if effect.appends is None else _joined(state, effect.appends)
 
 
 def _joined(state: Any, more: str) -> Any:
@@ -224,5 +215,5 @@ def _joined(state: Any, more: str) -> Any:
 
 
 def _leads_to(state: Any, wanted: Any) -> bool:
-    """At once, or by appending."""
+    """Returns True if the state is the wanted one, or can become it by appends."""
     return state == wanted or (isinstance(state, str) and isinstance(wanted, str) and wanted.startswith(state))

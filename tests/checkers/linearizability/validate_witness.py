@@ -1,7 +1,6 @@
 """Verifies a linearization by replaying it, independently of the checker.
 
-Shares nothing with the algorithms, not even their notion of an action: it takes operations as recorded and a list
-of their invocation indexes in the claimed order, and replays it."""
+It takes the recorded operations and their invocation indexes in the claimed order."""
 
 from __future__ import annotations
 
@@ -14,13 +13,13 @@ from raftstorm.checkers.history import Operation
 
 
 def flaw(operations: Sequence[Operation], order: Sequence[int], initial: Any) -> str | None:
-    """Why this order does not explain one register's operations, or None if it does."""
+    """Returns why the order is not a linearization of the register, or None if it is."""
     by_index = {operation.invoked: operation for operation in operations}
     return order_flaw(operations, order) or _replay([by_index[index] for index in order], initial)
 
 
 def order_flaw(operations: Sequence[Operation], order: Sequence[int]) -> str | None:
-    """Why this cannot be the order of any object's operations, or None if it can."""
+    """Returns why the order is invalid for any object, or None."""
     by_index = {operation.invoked: operation for operation in operations}
     if len(set(order)) != len(order):
         return "an operation happens twice"

@@ -1,6 +1,6 @@
 """Counterexamples in long histories with repeated values are small and cheap to find.
 
-Time is measured in benchmarks/check_explaining.py; here it is counted in actions that are gone through.
+Time is measured in benchmarks/check_explaining.py; here, cost is counted in actions examined.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability import check_register
 from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
-from tests.checkers.linearizability.refute import core_flaw
+from tests.checkers.linearizability.validate_counterexample import core_flaw
 
 REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 values, 10 unknown", "texts")
 
 
 @pytest.mark.parametrize("kind", REPEATING)
 def test_counterexamples_are_minimal(kind: str) -> None:
-    shown = [contradiction(kind, operations=200, seed=seed) for seed in range(12)]
+    shown = [check_counterexample(kind, operations=200, seed=seed) for seed in range(12)]
     assert any(shown), "some wrong answer has to make a contradiction"
     assert max(map(len, shown)) <= 12
 
@@ -31,17 +31,17 @@ def test_counterexamples_are_minimal(kind: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_counterexamples_are_minimal_on_many_seeds(kind: str) -> None:
     for seed in range(300):
-        contradiction(kind, operations=300, seed=seed)
+        check_counterexample(kind, operations=300, seed=seed)
 
 
-def contradiction(kind: str, operations: int, seed: int) -> Sequence[int]:
+def check_counterexample(kind: str, operations: int, seed: int) -> Sequence[int]:
     history = corrupt_read(KINDS[kind](operations, seed), random.Random(seed))
     initial = "" if kind == "texts" else None
     result = check_register(history.operations, initial)
     if result.verdict is Verdict.VALID:
         return ()
     [anomaly] = result.anomalies
-    if anomaly.details["minimal"] and len(anomaly.operations) <= 8:  # more are too many to try every order
+    if anomaly.details["minimal"] and len(anomaly.operations) <= 8:  # larger cores are too slow for the brute force
         assert (
             core_flaw(history.operations, anomaly.operations, initial, anomaly.details["cut"], anomaly.details["known"])
             is None
@@ -50,7 +50,6 @@ def contradiction(kind: str, operations: int, seed: int) -> Sequence[int]:
 
 
 def test_shrinking_budget_is_enforced() -> None:
-    """Whatever is hard is given up, and then all the rest."""
 
     def hard(_: Sequence[object], budget: Budget) -> bool:
         while True:

@@ -19,16 +19,16 @@ from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Shape, Simulation
 
 Call = tuple[int, str, Any, int, int, Any]
-"""(process, f, asked, invoked, returned, answer): two different moments; an answer of None never came."""
+"""(process, f, argument, invoked, returned, response). A response of None was lost."""
 READ = [None, None]
 
 
 def history(calls: Sequence[Call], key: str = "k") -> History:
     events: list[tuple[int, int, EventType, str, Any]] = []
-    for process, f, asked, invoked, returned, answer in calls:
-        events.append((invoked, process, EventType.INVOKE, f, asked))
-        kind = EventType.INFO if answer is None else EventType.OK
-        events.append((returned, process, kind, f, asked if answer is None else answer))
+    for process, f, argument, invoked, returned, response in calls:
+        events.append((invoked, process, EventType.INVOKE, f, argument))
+        kind = EventType.INFO if response is None else EventType.OK
+        events.append((returned, process, kind, f, argument if response is None else response))
     events.sort(key=lambda event: event[0])
     return History(
         [
@@ -111,7 +111,7 @@ def test_ambiguous_histories_are_rejected(calls: Sequence[Call]) -> None:
 
 
 def test_vectors_are_values() -> None:
-    """Where every write is answered with what was asked, nothing is a version."""
+    """If every write returns its own argument, no value is a version."""
     calls: list[Call] = [(0, "write", [None, 3], 0, 1, [None, 3]), (1, "read", None, 2, 3, [None, 3])]
     more: list[Call] = [*calls, (0, "write", [1, 3], 4, 5, [1, 3])]
     assert check(calls).verdict is Verdict.VALID
@@ -120,8 +120,7 @@ def test_vectors_are_values() -> None:
 
 
 def simulated(rng: random.Random) -> list[Call]:
-    """A store that counts changes takes calls one after another, each at a moment of its own while it is open; some
-    answers are lost, and some reads are answered with what was there before."""
+    """Simulates a versioned store. Some responses are lost, and some reads are stale."""
     version, value = 0, None
     calls: list[Call] = []
     seen: list[Any] = [[0, None]]
@@ -133,11 +132,11 @@ def simulated(rng: random.Random) -> list[Call]:
         if f == "read":
             calls.append((process, f, READ, begin, end, rng.choice(seen) if rng.random() < 0.3 else [version, value]))
             continue
-        asked = [value, new] if f == "cas" else new
+        argument = [value, new] if f == "cas" else new
         if not lost or rng.random() < 0.5:
             version, value = version + 1, new
             seen.append([version, value])
-        calls.append((process, f, [None, asked], begin, end, None if lost else [version, asked]))
+        calls.append((process, f, [None, argument], begin, end, None if lost else [version, argument]))
     return calls
 
 
@@ -153,7 +152,7 @@ def test_agrees_with_brute_force(seeds: range) -> None:
     assert len(verdicts) == 2
 
 
-def answer(operations: Sequence[Operation]) -> Any:
+def response(operations: Sequence[Operation]) -> Any:
     try:
         return without_versions(operations)
     except NotARegister as error:
@@ -162,21 +161,21 @@ def answer(operations: Sequence[Operation]) -> Any:
 
 @pytest.mark.parametrize("seed", range(200))
 def test_a_table_has_versions_where_its_operations_do(seed: int) -> None:
-    """Of versions, of plain values, and of lists as values."""
     rng = random.Random(seed)
     recorded = history(simulated(rng)).events if seed % 2 else Simulation(rng, Shape(distinct=False)).run().events
     data = b"".join(map(encode, recorded))[:-1]
     lines = LazyEvents.decoded(data, len(data))
     assert lines is not None
-    expected = answer(tuple(pair(recorded)))
-    assert answer(Operations.paired(lines)) == answer(Operations.paired(recorded)) == expected
-    assert answer(Operations.of(tuple(pair(recorded)))) == expected
+    expected = response(tuple(pair(recorded)))
+    assert response(Operations.paired(lines)) == response(Operations.paired(recorded)) == expected
+    assert response(Operations.of(tuple(pair(recorded)))) == expected
 
 
 def test_cas_from_null_is_recognized_without_creating_operations(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A long history of them is judged as fast as any."""
     calls: list[Call] = [(0, "cas", [None, 1], 0, 1, [None, 1]), (0, "cas", [1, None], 2, 3, [1, None])]
-    later = [(p, f, asked, begin + 4 * at, end + 4 * at, a) for at in range(50) for p, f, asked, begin, end, a in calls]
+    later = [
+        (p, f, argument, begin + 4 * at, end + 4 * at, a) for at in range(50) for p, f, argument, begin, end, a in calls
+    ]
     operations = Operations.paired(history(later).events)
     monkeypatch.setattr(Operations, "__iter__", None)
     assert without_versions(operations) is None

@@ -29,7 +29,7 @@ STALE = ["linearizable-writes", "no-invented-values", "stale-by-index", "read-co
 
 @pytest.mark.parametrize("crashes", [False, True], ids=["calm", "crashes"])
 @pytest.mark.parametrize(
-    ("workload", "mode", "judges"),
+    ("workload", "mode", "checkers"),
     [
         (REGISTER, None, REGISTER_LIKE),
         (REGISTER, "sequential", SEQUENTIAL),
@@ -41,15 +41,15 @@ STALE = ["linearizable-writes", "no-invented-values", "stale-by-index", "read-co
     ids=lambda value: getattr(value, "name", value if isinstance(value, str | None) else ""),
 )
 def test_a_good_system_is_valid(
-    workload: Workload, mode: str | None, judges: list[str], crashes: bool, tmp_path: Path
+    workload: Workload, mode: str | None, checkers: list[str], crashes: bool, tmp_path: Path
 ) -> None:
     run = Run(workload, tmp_path, options=options_for(mode), crashes=crashes)
-    assert run.verdicts() == dict.fromkeys(judges, Verdict.VALID), [r.reason for r in run.results.values()]
+    assert run.verdicts() == dict.fromkeys(checkers, Verdict.VALID), [r.reason for r in run.results.values()]
     assert all(map(workload.owns, run.history.operations))
 
 
 @pytest.mark.parametrize(
-    ("workload", "bug", "judge"),
+    ("workload", "bug", "checker"),
     [
         (REGISTER, "stale-reads", "linearizable"),
         (REGISTER, "stale-reads", "linearizable-by-index"),
@@ -62,15 +62,14 @@ def test_a_good_system_is_valid(
     ],
     ids=lambda value: getattr(value, "name", value),
 )
-def test_a_buggy_system_is_invalid(workload: Workload, bug: str, judge: str, tmp_path: Path) -> None:
-    result = Run(workload, tmp_path, bug=bug).results[judge]
+def test_a_buggy_system_is_invalid(workload: Workload, bug: str, checker: str, tmp_path: Path) -> None:
+    result = Run(workload, tmp_path, bug=bug).results[checker]
     assert result.verdict is Verdict.INVALID
     assert result.anomalies
 
 
 @pytest.mark.parametrize("workload", [REGISTER, FOLLOWER_READS], ids=lambda workload: workload.name)
 def test_stale_reads_checked_as_linearizable_are_invalid(workload: Workload, tmp_path: Path) -> None:
-    """As stale reads they are what they promise."""
     run = Run(workload, tmp_path, options=replace(options_for("stale"), judge_reads="linearizable"))
     assert list(run.results) == REGISTER_LIKE
     assert run.results["linearizable"].anomalies
@@ -114,14 +113,14 @@ def test_values_never_repeat_within_a_key(register: Run) -> None:
     assert all(len(values) == len(set(values)) for values in written.values())
 
 
-def test_keys_are_used_up_and_replaced(register: Run) -> None:
+def test_keys_are_retired_and_replaced(register: Run) -> None:
     main = Counter(op.key for op in register.history.operations if op.invoke.time < register.final_from)
     assert set(register.keys) == {f"r{number}" for number in range(len(main))}
     assert max(main.values()) == OPTIONS.ops_per_key
     assert sum(count < OPTIONS.ops_per_key for count in main.values()) <= OPTIONS.keys
 
 
-def test_every_node_answers_for_every_key(register: Run) -> None:
+def test_every_node_serves_every_key(register: Run) -> None:
     used = {(op.key, op.completion.node) for op in register.history.operations if op.completion is not None}
     assert {(key, node.name) for key in register.keys[:-3] for node in NODES} <= used
 
@@ -135,14 +134,14 @@ def test_a_process_keeps_to_its_node(register: Run) -> None:
 def test_final_reads_ask_every_node_for_every_key_in_use(register: Run) -> None:
     final = [op for op in register.history.operations if op.invoke.time >= register.final_from]
     assert {op.f for op in final} == {"read"}
-    asked = {(op.key, op.completion.node) for op in final if op.completion is not None}
-    assert asked == {(key, node.name) for key in register.keys[-6:] for node in NODES}
+    argument = {(op.key, op.completion.node) for op in final if op.completion is not None}
+    assert argument == {(key, node.name) for key in register.keys[-6:] for node in NODES}
 
 
 # What the follower-reads workload does
 
 
-def test_reads_go_round_all_nodes_and_writes_do_not(follower_reads: Run) -> None:
+def test_only_reads_rotate_over_the_nodes(follower_reads: Run) -> None:
     nodes: dict[tuple[int, str], set[Any]] = defaultdict(set)
     for op in follower_reads.history.operations:
         assert op.completion is not None

@@ -20,7 +20,7 @@ class Refused(Exception):
 
 @dataclass
 class Database:
-    """What all have in common. `begin`, `step`, `commit` and `abort` are called as the client goes along."""
+    """The base class. Clients call `begin`, `read`, `write`, and then `commit` or `abort`."""
 
     committed: Values = field(default_factory=dict)
     versions: list[Values] = field(default_factory=lambda: [{}])
@@ -86,7 +86,7 @@ class SessionSerializable(Database):
 
 
 class SnapshotIsolation(Database):
-    """Reads from the state at the beginning; of two that wrote the same key, the first to commit wins."""
+    """Reads from a snapshot taken at the start. Of two conflicting writers, the first to commit wins."""
 
     def begin(self, txn: Running) -> None:
         txn.snapshot = len(self.versions) - 1
@@ -102,7 +102,7 @@ class SnapshotIsolation(Database):
 
 
 class ReadCommitted(Database):
-    """Reads what is committed; writes lock their keys to the end, and who finds a lock is aborted."""
+    """Reads committed values. Writes hold locks until the end, and a conflicting writer aborts."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__(rng=rng)
@@ -139,11 +139,11 @@ class Shape:
     txns: int = 7
     processes: int = 3
     keys: str = "xy"
-    most_steps: int = 3
+    max_steps: int = 3
     unknown: float = 0.1
     failed: float = 0.1
     wrong: float = 0.0
-    """Share of reads whose answer is changed."""
+    """The share of reads whose result is corrupted."""
     read_at_end: bool = False
 
 
@@ -160,10 +160,10 @@ class Simulation:
     def run(self) -> History:
         rng = self._rng
         while self._begun < self._shape.txns or self._running:
-            place = rng.randrange(len(self._processes))
-            process = self._processes[place]
+            position = rng.randrange(len(self._processes))
+            process = self._processes[position]
             if process in self._running:
-                self._go_on(place, self._running[process])
+                self._advance(position, self._running[process])
             elif self._begun < self._shape.txns:
                 self._invoke(process, self._steps())
             if self._ghosts and rng.random() < 0.2:
@@ -175,7 +175,7 @@ class Simulation:
     def _steps(self) -> list[list[Any]]:
         rng = self._rng
         steps: list[list[Any]] = []
-        for _ in range(rng.randint(1, self._shape.most_steps)):
+        for _ in range(rng.randint(1, self._shape.max_steps)):
             key = rng.choice(self._shape.keys)
             if rng.random() < 0.5:
                 steps.append(["r", key, None])
@@ -189,7 +189,7 @@ class Simulation:
         self._running[process] = Running(process, steps)
         self._event(process, EventType.INVOKE, steps)
 
-    def _go_on(self, place: int, txn: Running) -> None:
+    def _advance(self, position: int, txn: Running) -> None:
         try:
             if not txn.begun:
                 txn.begun = True
@@ -200,10 +200,10 @@ class Simulation:
                     self._step(txn)
                 if not isinstance(self._database, ATOMIC):
                     return
-            self._end(place, txn)
+            self._end(position, txn)
         except Refused:
             self._database.abort(txn)
-            self._answer(place, txn, EventType.FAIL)
+            self._respond(position, txn, EventType.FAIL)
 
     def _step(self, txn: Running) -> None:
         f, key, what = txn.steps[len(txn.done)]
@@ -218,20 +218,20 @@ class Simulation:
             return values[-1] if values else None
         return list(values)
 
-    def _end(self, place: int, txn: Running) -> None:
-        chance = self._rng.random()
-        if chance < self._shape.failed:
+    def _end(self, position: int, txn: Running) -> None:
+        probability = self._rng.random()
+        if probability < self._shape.failed:
             self._database.abort(txn)
-            self._answer(place, txn, EventType.FAIL)
-        elif chance < self._shape.failed + self._shape.unknown:
+            self._respond(position, txn, EventType.FAIL)
+        elif probability < self._shape.failed + self._shape.unknown:
             self._ghosts.append(txn)
-            self._answer(place, txn, EventType.INFO)
+            self._respond(position, txn, EventType.INFO)
         else:
             self._database.commit(txn)
-            self._answer(place, txn, EventType.OK)
+            self._respond(position, txn, EventType.OK)
 
     def _settle(self, txn: Running) -> None:
-        """An unknown transaction happens after all, or does not. (Its locks are held until then.)"""
+        """Commits or aborts an indeterminate transaction, which has held its locks until now."""
         try:
             if self._rng.random() < 0.7:
                 if isinstance(self._database, ATOMIC):
@@ -245,13 +245,13 @@ class Simulation:
             pass
         self._database.abort(txn)
 
-    def _answer(self, place: int, txn: Running, kind: EventType) -> None:
+    def _respond(self, position: int, txn: Running, kind: EventType) -> None:
         del self._running[txn.process]
-        self._event(txn.process, kind, self._spoilt(txn.done) if kind is EventType.OK else txn.steps)
+        self._event(txn.process, kind, self._corrupted(txn.done) if kind is EventType.OK else txn.steps)
         if kind is EventType.INFO:
-            self._processes[place] += self._shape.processes
+            self._processes[position] += self._shape.processes
 
-    def _spoilt(self, steps: list[list[Any]]) -> list[list[Any]]:
+    def _corrupted(self, steps: list[list[Any]]) -> list[list[Any]]:
         return [
             [f, key, self._wrong(key, what)] if f == "r" and self._rng.random() < self._shape.wrong else [f, key, what]
             for f, key, what in steps
@@ -265,7 +265,7 @@ class Simulation:
         return rng.choice([*choices, rng.sample(what, len(what)), [*what, known]])
 
     def _read_all(self) -> None:
-        """By a process of its own, when all has ended."""
+        """Reads every key from a new process, after all other transactions."""
         while self._ghosts:
             self._settle(self._ghosts.pop())
         steps = [["r", key, None] for key in self._shape.keys]
@@ -293,9 +293,9 @@ def simulate(rng: random.Random, shape: Shape, level: str) -> History:
 
 
 def shapes(write: str, wrong: float) -> Iterator[Shape]:
-    """Small ones for the brute force."""
+    """Generates shapes that are small enough for the brute force."""
     base = Shape(write=write, wrong=wrong)
     yield base
     yield replace(base, keys="x", txns=6)
-    yield replace(base, keys="xyz", processes=4, most_steps=2)
+    yield replace(base, keys="xyz", processes=4, max_steps=2)
     yield replace(base, unknown=0.3)

@@ -24,9 +24,9 @@ from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.test_agreement import as_actions
 
 SHAPES = [
-    Shape(most_operations=40),
-    Shape(most_operations=40, wrong=0.05),
-    Shape(most_operations=20, distinct=False, wrong=0.1),
+    Shape(max_operations=40),
+    Shape(max_operations=40, wrong=0.05),
+    Shape(max_operations=20, distinct=False, wrong=0.1),
 ]
 VALUES: list[Callable[[Any], Any]] = [
     lambda value: value,
@@ -34,11 +34,11 @@ VALUES: list[Callable[[Any], Any]] = [
     lambda value: None if value is None else -value if value == 7 else value,
     lambda value: None if value is None else f"v{value}",
 ]
-"""Near each other, far apart, one that is no whole number from 0 on, none that is a number."""
+"""Dense integers, sparse integers, a negative integer, and non-numbers."""
 
 
-def of_lines(events: Sequence[Event], change: Callable[[Any], Any]) -> Operations:
-    """As of a large file, with other values."""
+def columnar(events: Sequence[Event], change: Callable[[Any], Any]) -> Operations:
+    """Returns the history in columnar form, with its values replaced."""
 
     def changed(value: Any) -> Any:
         return value if value is msgspec.UNSET else [*map(change, value)] if isinstance(value, list) else change(value)
@@ -54,7 +54,7 @@ def of_lines(events: Sequence[Event], change: Callable[[Any], Any]) -> Operation
 @pytest.mark.parametrize("seed", range(60))
 def test_arrays_and_objects_give_the_same_verdict(seed: int, change: Callable[[Any], Any]) -> None:
     rng = random.Random(seed)
-    operations = of_lines(Simulation(rng, SHAPES[seed % len(SHAPES)]).run().events, change)
+    operations = columnar(Simulation(rng, SHAPES[seed % len(SHAPES)]).run().events, change)
     initial = rng.choice([None, change(1), "x"])
     columns = action_columns(operations, canonical(initial))
     assert columns is not None
@@ -71,9 +71,8 @@ def test_arrays_and_objects_give_the_same_verdict(seed: int, change: Callable[[A
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_the_same_arrays_or_none(seed: int) -> None:
-    """What arrays say of an operation's value is what `values` says."""
-    operations = of_lines(Simulation(random.Random(seed), SHAPES[1]).run().events, VALUES[seed % 3])
+def test_integer_arrays_match_the_values(seed: int) -> None:
+    operations = columnar(Simulation(random.Random(seed), SHAPES[1]).run().events, VALUES[seed % 3])
     for row in range(len(operations)):
         rows = np.array([row])
         try:
@@ -87,7 +86,7 @@ def test_the_same_arrays_or_none(seed: int) -> None:
 
 @pytest.mark.parametrize("initial", [None, 5, 6, "text"])
 @pytest.mark.parametrize("values", [[0, 3, 5, NULL, NONE], [10**15, 5, 2, NULL, NONE], []])
-def test_numbers_of_values(values: list[int], initial: Any) -> None:
+def test_integer_codes(values: list[int], initial: Any) -> None:
     column = np.array(values, np.int64)
     numbers, reference = IntegerCodes(initial, (column,)), Interner(initial)
     found = numbers.numbers(column).tolist()

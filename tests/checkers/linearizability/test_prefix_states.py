@@ -22,32 +22,32 @@ from raftstorm.checkers.linearizability.prefix_states import PrefixStates, state
 from raftstorm.checkers.linearizability.shrink_budget import CheckCounter, ShrinkBudget
 from raftstorm.checkers.linearizability.shrink_suffix import shrink_from_states
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
-from tests.checkers.linearizability.refute import core_flaw, possible
+from tests.checkers.linearizability.validate_counterexample import core_flaw, possible
 
 SHAPES = {
     "repeating": Shape(distinct=False, wrong=0.2),
-    "longer": Shape(most_operations=14, most_processes=6, distinct=False, wrong=0.1),
-    "appends": Shape(appends=True, most_operations=8, wrong=0.15),
+    "longer": Shape(max_operations=14, max_processes=6, distinct=False, wrong=0.1),
+    "appends": Shape(appends=True, max_operations=8, wrong=0.15),
 }
-RIGHT = {
-    "repeating": Shape(most_operations=14, most_processes=6, distinct=False),
-    "appends": Shape(appends=True, most_operations=8),
+VALID_SHAPES = {
+    "repeating": Shape(max_operations=14, max_processes=6, distinct=False),
+    "appends": Shape(appends=True, max_operations=8),
 }
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 def test_each_operation_is_needed(shape: Shape) -> None:
-    assert contradictions(shape, 150) > 5
+    assert check_counterexamples(shape, 150) > 5
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 def test_each_operation_is_needed_on_many_seeds(shape: Shape) -> None:
-    assert contradictions(shape, 20_000) > 1_000
+    assert check_counterexamples(shape, 20_000) > 1_000
 
 
-def contradictions(shape: Shape, seeds: int) -> int:
-    """How many there were. With the operations shown nothing explains them, without any one something does."""
+def check_counterexamples(shape: Shape, seeds: int) -> int:
+    """Verifies that each counterexample is minimal, and returns how many there were."""
     count = 0
     for seed in range(seeds):
         ops = Simulation(random.Random(seed), shape).run().operations
@@ -73,20 +73,19 @@ def from_one_moment(ops: Sequence[Operation], found: Sequence[Action], outcome: 
     return explain(shrunk, ops, found, initial)
 
 
-@pytest.mark.parametrize("shape", RIGHT.values(), ids=RIGHT.keys())
+@pytest.mark.parametrize("shape", VALID_SHAPES.values(), ids=VALID_SHAPES.keys())
 def test_possible_states_are_sound(shape: Shape) -> None:
-    what_is_known_is_true(shape, 150)
+    check_possible_states(shape, 150)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shape", RIGHT.values(), ids=RIGHT.keys())
+@pytest.mark.parametrize("shape", VALID_SHAPES.values(), ids=VALID_SHAPES.keys())
 def test_possible_states_are_sound_on_many_seeds(shape: Shape) -> None:
-    what_is_known_is_true(shape, 20_000)
+    check_possible_states(shape, 20_000)
 
 
-def what_is_known_is_true(shape: Shape, seeds: int) -> None:
-    """A read of what nobody wrote is put into a history that is right, from some moment to its end. It is all that is
-    wrong, so from what is known of that moment on, all the rest can be explained."""
+def check_possible_states(shape: Shape, seeds: int) -> None:
+    """Adds one impossible read to a valid history, and checks that the rest is valid from the reported states."""
     for seed in range(seeds):
         rng = random.Random(seed)
         ops = Simulation(rng, shape).run().operations
@@ -96,28 +95,28 @@ def what_is_known_is_true(shape: Shape, seeds: int) -> None:
         moment = rng.choice([event for each in found for event in (each.invoked, each.returned) if event < 1_000])
         known, _ = states_before_failure(with_wrong_read(found, moment), [canonical(shape.initial)], Budget())
         assert known.event == 2 * moment - 1
-        rest = [op.invoked for op in ops if op.returned >= moment and says_something(op)]
-        assert possible(ops, rest, shape.initial, known=as_told(known, moment)), seed
+        rest = [op.invoked for op in ops if op.returned >= moment and is_informative(op)]
+        assert possible(ops, rest, shape.initial, known=as_reported(known, moment)), seed
 
 
-def says_something(op: Operation) -> bool:
+def is_informative(op: Operation) -> bool:
     return op.outcome is not EventType.FAIL and action(op) is not None
 
 
 def with_wrong_read(found: Sequence[Action], moment: int) -> list[Action]:
-    """Events count double, so that there is room before each."""
+    """Doubles the event indexes to make room for the inserted read."""
     wide = [msgspec.structs.replace(a, invoked=2 * a.invoked, returned=2 * a.returned) for a in found]
     last = max(event for a in wide for event in (a.invoked, a.returned if a.certain else 0))
     wrong = Action(READ, "nobody wrote this", None, True, 2 * moment - 1, last + 1)
     return sorted([*wide, wrong], key=lambda each: each.invoked)
 
 
-def as_told(known: PrefixStates, moment: int) -> dict[str, Any]:
-    def told(held: Value, happened: frozenset[int], perhaps: frozenset[int]) -> dict[str, Any]:
+def as_reported(known: PrefixStates, moment: int) -> dict[str, Any]:
+    def reported(held: Value, happened: frozenset[int], perhaps: frozenset[int]) -> dict[str, Any]:
         value = {} if held == UNOBSERVED else {"held": held}
         return {**value, "happened": [at // 2 for at in happened], "perhaps": [at // 2 for at in perhaps]}
 
-    return {"event": moment, "situations": [told(*each) for each in known.situations]}
+    return {"event": moment, "situations": [reported(*each) for each in known.states]}
 
 
 def test_completed_operations_are_omitted() -> None:

@@ -19,15 +19,15 @@ from raftstorm.checkers.transactions.internal_consistency import future_read, in
 from raftstorm.checkers.transactions.table import OK, tabulate
 from raftstorm.checkers.verdict import Result, Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, history, parse
-from tests.checkers.transactions.simulated import LEVELS, Shape, simulate
+from tests.checkers.transactions.simulated_databases import LEVELS, Shape, simulate
 from tests.dice import randoms
 
 
-def judged(recorded: History, write: str) -> Result:
+def check(recorded: History, write: str) -> Result:
     return (ListAppend() if write == "append" else RwRegister()).check(Recording(recorded), Budget())
 
 
-def some(rng: random.Random, write: str, wrong: float = 0.2, txns: int = 12) -> History:
+def random_history(rng: random.Random, write: str, wrong: float = 0.2, txns: int = 12) -> History:
     shape = Shape(write=write, txns=txns, processes=4, wrong=wrong, read_at_end=rng.random() < 0.5)
     return simulate(rng, shape, rng.choice([*LEVELS]))
 
@@ -38,17 +38,17 @@ def summary(result: Result) -> tuple[Any, ...]:
 
 @pytest.mark.parametrize("write", ["append", "w"])
 def test_compiled_and_interpreted_loops_agree(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    recorded = [some(random.Random(seed), write, txns=30) for seed in range(25)]
-    written = [summary(judged(each, write)) for each in recorded]
+    recorded = [random_history(random.Random(seed), write, txns=30) for seed in range(25)]
+    written = [summary(check(each, write)) for each in recorded]
     for module in (cycles, lists, registers):
         monkeypatch.setattr(module, "LONG", -1)
-    assert [summary(judged(each, write)) for each in recorded] == written
+    assert [summary(check(each, write)) for each in recorded] == written
 
 
 @given(rng=randoms)
 @settings(max_examples=25)
 def test_prefilter_misses_no_internal_anomaly(rng: random.Random) -> None:
-    table = tabulate(some(rng, "append", wrong=0.4).operations, "append")
+    table = tabulate(random_history(rng, "append", wrong=0.4).operations, "append")
     found = set(list_findings.suspects(lists.Lists(table)).tolist())
     guilty = {
         txn
@@ -61,8 +61,8 @@ def test_prefilter_misses_no_internal_anomaly(rng: random.Random) -> None:
 @given(rng=randoms)
 @settings(max_examples=25)
 def test_orders_are_those_of_the_events(rng: random.Random) -> None:
-    """Nodes between transactions stand for exactly the pairs that they should."""
-    table = tabulate(some(rng, "append").operations, "append")
+    """Auxiliary nodes connect exactly the ordered pairs of transactions."""
+    table = tabulate(random_history(rng, "append").operations, "append")
     members = np.flatnonzero([rng.random() < 0.8 for _ in range(table.size)])
     for add, same in ((add_realtime_order, False), (add_process_order, True)):
         edges = Edges(table.size)
@@ -77,7 +77,7 @@ def test_orders_are_those_of_the_events(rng: random.Random) -> None:
 
 
 def reachable(graph: Graph) -> set[tuple[int, int]]:
-    """Pairs of transactions with a way between them that passes no third."""
+    """Returns the pairs of transactions that are connected only through auxiliary nodes."""
     found = set()
     for source in range(graph.txns):
         waiting = [source]
@@ -113,7 +113,7 @@ def test_many_to_many_is_all_pairs(rng: random.Random) -> None:
 
 
 def dropped(recorded: History, rng: random.Random) -> History:
-    """Without a transaction that certainly did not happen and that nobody could have seen."""
+    """Removes a failed transaction that no read can have seen."""
     failed = [op for op in recorded.operations if op.outcome is EventType.FAIL and all(s[0] == "r" for s in op.value)]
     if not failed:
         return recorded
@@ -124,10 +124,10 @@ def dropped(recorded: History, rng: random.Random) -> History:
 
 
 def renumbered(events: list[Event]) -> History:
-    return History([remade(event, index=index) for index, event in enumerate(events)])
+    return History([rebuilt(event, index=index) for index, event in enumerate(events)])
 
 
-def remade(event: Event, **changes: Any) -> Event:
+def rebuilt(event: Event, **changes: Any) -> Event:
     fields = {name: getattr(event, name) for name in ("index", "time", "process", "type", "f", "value")}
     return Event(**fields | changes)
 
@@ -143,15 +143,15 @@ def renamed(recorded: History, rng: random.Random) -> History:
     def steps(event: Event) -> Any:
         return [[f, {"key": key}, value(what)] for f, key, what in event.value]
 
-    return History([remade(event, value=steps(event)) for event in recorded.events])
+    return History([rebuilt(event, value=steps(event)) for event in recorded.events])
 
 
 def shifted(recorded: History, rng: random.Random) -> History:
-    return History([remade(event, time=event.time * 7 + 11) for event in recorded.events])
+    return History([rebuilt(event, time=event.time * 7 + 11) for event in recorded.events])
 
 
 def other_processes(recorded: History, rng: random.Random) -> History:
-    return History([remade(event, process=int(event.process) * 3 + 5) for event in recorded.events])
+    return History([rebuilt(event, process=int(event.process) * 3 + 5) for event in recorded.events])
 
 
 @pytest.mark.parametrize("write", ["append", "w"])
@@ -161,17 +161,16 @@ def other_processes(recorded: History, rng: random.Random) -> History:
 def test_irrelevant_changes_preserve_the_verdict(
     change: Callable[[History, random.Random], History], write: str, rng: random.Random
 ) -> None:
-    recorded = some(rng, write)
-    assert summary(judged(change(recorded, rng), write)) == summary(judged(recorded, write))
+    recorded = random_history(rng, write)
+    assert summary(check(change(recorded, rng), write)) == summary(check(recorded, write))
 
 
 @given(rng=randoms)
 @settings(max_examples=25)
 def test_removing_reads_rules_out_no_more_levels(rng: random.Random) -> None:
-    """Reads of registers that are forgotten leave a history with fewer reasons."""
-    recorded = some(rng, "w")
-    fewer = History([remade(event, value=_without_reads(event, rng)) for event in recorded.events])
-    assert set(judged(fewer, "w").details["ruled_out"]) <= set(judged(recorded, "w").details["ruled_out"])
+    recorded = random_history(rng, "w")
+    fewer = History([rebuilt(event, value=_without_reads(event, rng)) for event in recorded.events])
+    assert set(check(fewer, "w").details["ruled_out"]) <= set(check(recorded, "w").details["ruled_out"])
 
 
 def _without_reads(event: Event, rng: random.Random) -> Any:
@@ -193,7 +192,7 @@ def test_malformed_transaction_error_names_its_event(value: Any, why: str) -> No
     events = [
         Event(index=at, time=at, process=0, type=kind, f="txn", value=value) for at, kind in enumerate(("invoke", "ok"))
     ]
-    events = [remade(event, type=EventType(event.type)) for event in events]
+    events = [rebuilt(event, type=EventType(event.type)) for event in events]
     with pytest.raises(NotOfModel) as caught:
         ListAppend().check(Recording(History(events)), Budget())
     assert caught.value.event == 0
@@ -215,7 +214,6 @@ def test_exhausted_budget_raises() -> None:
 
 
 def test_incomplete_cycle_search_is_never_valid(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of what was not tried nothing is known; what is there all the same still counts."""
     monkeypatch.setattr(cycles, "MAX_COMPONENTS", 0)
     skew, single = parse("0 0-9 rx ay1; 1 0-9 ry ax1"), parse("0 0-9 ax1 ay1; 1 0-9 rx1 ry")
     result = check_lists(skew, "consistent-view")
@@ -262,7 +260,7 @@ def test_text_explains_every_edge() -> None:
 
 
 def test_anomaly_includes_evidence_for_version_order() -> None:
-    """Nothing in the circle of T1 and T2 says that 8 came after 7: T3 does."""
+    """Only T3, which is outside the cycle, shows that 8 came after 7."""
     (anomaly,) = check_registers(parse("1 0-1 wx7; 2 2-3 wx8; 3 4-5 rx7")).anomalies
     assert anomaly.operations == [0, 2, 4]
     assert anomaly.details["edges"][1]["text"] == (
@@ -272,7 +270,6 @@ def test_anomaly_includes_evidence_for_version_order() -> None:
 
 
 def test_shortest_cycle_is_reported() -> None:
-    """Of a long and a short circle in one component, the short one."""
     text = "0 0-9 ax1 rw1; 1 0-9 ay1 rx1; 2 0-9 az1 ry1; 3 0-9 aw1 rz1 rv1; 4 0-9 av1 rw1"
     result = check_lists(parse(text))
     assert result.details["anomalies"] == {"G1c": 1}

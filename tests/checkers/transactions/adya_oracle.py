@@ -1,8 +1,7 @@
 """A brute-force oracle that tries every version order and every outcome of indeterminate transactions.
 
-After Adya's definitions, word by word: a level holds if some order of the versions of each key, and some choice of
-which unknown transactions happened, leave no phenomenon that the level forbids. Right because there is nothing clever
-in it.
+It follows Adya's definitions literally: a level holds if some version order and some choice of committed transactions
+leave no phenomenon that the level forbids.
 """
 
 from __future__ import annotations
@@ -36,24 +35,28 @@ LEVELS: Final[Mapping[str, tuple[str, str]]] = {
     "strong-snapshot-isolation": ("G-SI", "realtime"),
     "strict-serializable": ("G2", "realtime"),
 }
-"""Level -> up to which of these it forbids all, and the order that circles may use beside what was read and written."""
-MAY_CONTRADICT_THEMSELVES: Final = {"consistent-view", "repeatable-read", *(each for each in LEVELS if "read-" in each)}
-"""Levels that say nothing of what a transaction reads after its own steps."""
+"""Maps each level to the mildest phenomenon that it forbids, and the order that its cycles may use."""
+WITHOUT_INTERNAL_CONSISTENCY: Final = {
+    "consistent-view",
+    "repeatable-read",
+    *(each for each in LEVELS if "read-" in each),
+}
+"""The levels that do not require internal consistency."""
 
 
 def possible(operations: Sequence[Operation]) -> set[str]:
     """The levels at which a history is possible."""
     found: set[str] = set()
-    if any(map(_is_nonsense, *_shown_and_written(operations))):
+    if any(map(_has_impossible_read, *_shown_and_written(operations))):
         return found
-    contradiction = any(map(_contradicts_itself, operations))
+    violation = any(map(_is_internally_inconsistent, operations))
     unknown = [at for at, txn in enumerate(operations) if txn.outcome is EventType.INFO]
     sure = [at for at, txn in enumerate(operations) if txn.outcome is EventType.OK]
     for chosen in chain.from_iterable(combinations(unknown, count) for count in range(len(unknown) + 1)):
         happened = {*sure, *chosen}
         for orders in _orders(operations, sorted(happened)):
             for level, (worst, order) in LEVELS.items():
-                if level in found or (contradiction and level not in MAY_CONTRADICT_THEMSELVES):
+                if level in found or (violation and level not in WITHOUT_INTERNAL_CONSISTENCY):
                     continue
                 if _holds(operations, happened, orders, worst, order):
                     found.add(level)
@@ -67,13 +70,12 @@ def _shown_and_written(operations: Sequence[Operation]) -> tuple[list[Sequence[A
     return [_elements(seen) for _, seen in reads], [{what for at, what in steps if at == key} for key, _ in reads]
 
 
-def _is_nonsense(shown: Sequence[Any], written: set[Any]) -> bool:
+def _has_impossible_read(shown: Sequence[Any], written: set[Any]) -> bool:
     return not set(shown) <= written or len(set(shown)) < len(shown)
 
 
 def _orders(operations: Sequence[Operation], happened: Sequence[int]) -> Iterator[Orders]:
-    """Every order of what was written by the transactions that happened. Of registers that is what stands at the end of
-    each. A list has all that was appended, and a read of it shows how it began."""
+    """Yields every order of the committed writes: the final writes of registers, and all appends to lists."""
     written: dict[str, list[Any]] = {}
     for txn in happened:
         for key, value in _installed(operations[txn]):
@@ -81,7 +83,7 @@ def _orders(operations: Sequence[Operation], happened: Sequence[int]) -> Iterato
     lists = [(key, seen) for txn in operations for key, seen in reads_of(txn) if isinstance(seen, list)]
     for each in product(*map(permutations, written.values())):
         orders = dict(zip(written, each, strict=True))
-        in_turn = all(_is_in_turn(orders, _installed(operations[txn])) for txn in happened)
+        in_turn = all(_is_in_order(orders, _installed(operations[txn])) for txn in happened)
         if in_turn and all(_begins(orders.get(key, ()), seen) for key, seen in lists):
             yield orders
 
@@ -91,9 +93,9 @@ def _installed(txn: Operation) -> list[tuple[str, Any]]:
     return appended or [*last_writes(txn).items()]
 
 
-def _is_in_turn(orders: Orders, installed: Sequence[tuple[str, Any]]) -> bool:
-    places = [(key, orders[key].index(what)) for key, what in installed]
-    return all(a < b for (one, a), (other, b) in combinations(places, 2) if one == other)
+def _is_in_order(orders: Orders, installed: Sequence[tuple[str, Any]]) -> bool:
+    positions = [(key, orders[key].index(what)) for key, what in installed]
+    return all(a < b for (one, a), (other, b) in combinations(positions, 2) if one == other)
 
 
 def _begins(order: Sequence[Any], seen: Sequence[Any]) -> bool:
@@ -106,15 +108,15 @@ def _holds(operations: Sequence[Operation], happened: set[int], orders: Orders, 
     if order:
         ww = ww | {(a, b) for a, b in product(happened, happened) if _before(operations[a], operations[b], order)}
     strength = WORSE_FIRST.index(worst)
-    if _circle(ww):
+    if _has_cycle(ww):
         return False
-    if strength >= 1 and (_circle(ww | wr) or _never_installed(operations, happened)):
+    if strength >= 1 and (_has_cycle(ww | wr) or _never_installed(operations, happened)):
         return False
     if strength >= 2 and any((b, a) in _closed(ww | wr) for a, b in rw):
         return False
-    if strength >= 3 and _circle(ww | wr | _then(ww | wr, rw)):
+    if strength >= 3 and _has_cycle(ww | wr | _then(ww | wr, rw)):
         return False
-    return strength < 4 or not _circle(ww | wr | rw)
+    return strength < 4 or not _has_cycle(ww | wr | rw)
 
 
 def _dependencies(operations: Sequence[Operation], happened: set[int], orders: Orders) -> tuple[Relation, ...]:
@@ -168,7 +170,7 @@ def _never_installed(operations: Sequence[Operation], happened: set[int]) -> boo
     return False
 
 
-def _contradicts_itself(txn: Operation) -> bool:
+def _is_internally_inconsistent(txn: Operation) -> bool:
     """A read that does not show what its own transaction last did to the key."""
     held: dict[str, Any] = {}
     for f, key, what in txn.value if txn.outcome is EventType.OK else []:
@@ -189,5 +191,5 @@ def _closed(relation: Relation) -> Relation:
     return relation
 
 
-def _circle(relation: Relation) -> bool:
+def _has_cycle(relation: Relation) -> bool:
     return any(a == b for a, b in _closed(relation))

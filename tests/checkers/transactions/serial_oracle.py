@@ -12,8 +12,7 @@ State = tuple[tuple[str, tuple[int, ...]], ...]
 
 
 def explained(operations: Sequence[Operation], order: str) -> bool:
-    """Whether some serial order explains all reads. `order`: "" for any, or what it must respect: "process", or
-    "realtime"."""
+    """Returns True if some serial order explains all reads. `order` is "", "process" or "realtime"."""
     txns = [operation for operation in operations if operation.outcome is not EventType.FAIL]
     tried: set[tuple[frozenset[int], State]] = set()
 
@@ -40,7 +39,7 @@ def _before(one: Operation, other: Operation, order: str) -> bool:
 
 
 def _run(txn: Operation, state: State) -> State | None:
-    """The state afterwards; None where a read does not show what is there."""
+    """Returns the state after a transaction, or None if one of its reads is wrong."""
     held = dict(state)
     for f, key, what in txn.value:
         now = held.get(key, ())

@@ -1,4 +1,4 @@
-"""What commands do to a state in memory, by plain rules on a dict of values; and how they can do it wrong.
+"""The state machine of the in-memory system, with optional bugs.
 
 | bug | what is wrong |
 |---|---|
@@ -6,16 +6,16 @@
 | acts-twice | every tenth command has its effect twice |
 | forgets-sessions | a command that is sent again has its effect again |
 | gives-held-locks | every fourth acquire of a held lock is granted |
-| takes-any-token | a release shows any token it likes |
+| takes-any-token | a release succeeds with any token |
 | repeats-ids | every tenth id was issued before |
 | repeats-tokens | every third token may be one that was issued before |
 | half-transactions | of every tenth transaction the last step is left out |
 | keeps-refused | what a refused transaction wrote before its condition stays |
 | old-snapshots | every tenth transaction reads what was there some transactions ago |
 | old-ranges | conditions on ranges look at what was there some commands ago |
-| drops-events, repeats-events, tells-backwards | watchers are told that (tests/workloads/memory.py) |
+| drops-events, repeats-events, tells-backwards | watchers get faulty events (see memory_system.py) |
 | last-in-first-out | every fifth dequeue takes the newest element |
-| forgets-names | a message that is sent again is there again |
+| forgets-names | a resent message is stored twice |
 | pushes-in | every tenth message is put before the last one |
 """
 
@@ -29,8 +29,8 @@ State = dict[str, Any]
 Request = dict[str, Any]
 
 
-class No(Exception):
-    """The state says no, with this word."""
+class Rejected(Exception):
+    """Raised with the error code when the state rejects a command."""
 
 
 class Objects:
@@ -48,29 +48,29 @@ class Objects:
         """Of locks with a time to live: after how many commands in all."""
 
     def perform(self, request: Request) -> Request:
-        """The answer; `error` in it for a refusal. A command of a number that is known gets the answer it had."""
+        """Returns the response, with `error` set for a rejection. A retried command gets its original response."""
         identity = (request["session"], request["seq"])
         if identity in self._done and self._bug != "forgets-sessions":
             return self._done[identity]
         self.commands += 1
-        answer = {"index": self.commands, **self._perform(request)}
-        self._done[identity] = answer
-        return answer
+        response = {"index": self.commands, **self._perform(request)}
+        self._done[identity] = response
+        return response
 
     def _perform(self, request: Request) -> Request:
         before = dict(self.state)  # no value in it is ever changed, only replaced
         self._before = [*self._before[-8:], before]
         try:
-            answer = self._once(request)
+            response = self._once(request)
             if self._every(10, "acts-twice"):
                 self._once(request)
-        except No as word:
+        except Rejected as word:
             if self._bug != "keeps-refused":
                 self.state = before
             return {"error": str(word)}
         if self._every(10, "loses-writes"):
             self.state = before
-        return answer
+        return response
 
     def _every(self, nth: int, bug: str) -> bool:
         return self._bug == bug and self.commands % nth == 0
@@ -124,7 +124,7 @@ class Objects:
     def _acquire(self, key: str, holder: Any, ttl_ms: int | None) -> Request:
         ran_out = self.commands > self._runs_out.get(key, self.commands)
         if holder is not None and not ran_out and not self._every(4, "gives-held-locks"):
-            raise No("held")
+            raise Rejected("held")
         token = self.commands - 40 * self._every(3, "repeats-tokens")
         self.state[key] = token
         if ttl_ms is not None:
@@ -133,11 +133,11 @@ class Objects:
 
     def _release(self, key: str, holder: Any, token: int) -> None:
         if holder != token and self._bug != "takes-any-token":
-            raise No("not-held")
+            raise Rejected("not-held")
         self.state[key] = None
 
     def end_lock(self, key: str, token: int) -> None:
-        """Its holder is no more."""
+        """Frees a lock whose holder has disconnected."""
         if self.state.get(key) == token:
             self.state[key] = None
 
@@ -159,9 +159,9 @@ class Objects:
             case "add":
                 self.state[key] = (now or 0) + value
             case "at-least" if (now or 0) < value:
-                raise No("condition-failed")
+                raise Rejected("condition-failed")
             case "none" if any(name.startswith(key) for name in self._seen_by_ranges()):
-                raise No("condition-failed")
+                raise Rejected("condition-failed")
         return value
 
     def _seen_by_ranges(self) -> State:

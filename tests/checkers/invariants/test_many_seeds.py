@@ -1,4 +1,4 @@
-"""The long search: every checker of this folder against its brute force, 100,000 histories in all.
+"""Compares every invariant checker with its brute force, on 100,000 histories in total.
 
 pytest -m slow tests/checkers/invariants
 """
@@ -25,7 +25,7 @@ from tests.checkers.invariants import (
 )
 
 CASES = 10_000
-"""For each."""
+"""The number of histories per checker."""
 
 
 @pytest.mark.slow
@@ -41,7 +41,7 @@ CASES = 10_000
         test_long_fork.against_every_order,
         test_monotonic.against_every_order,
         test_set_full.against_every_order,
-        test_total_queue.against_everything,
+        test_total_queue.against_brute_force,
         test_unique_ids.against_pairs,
     ],
     ids=lambda against: against.__module__.rsplit("test_")[-1],
