@@ -148,13 +148,13 @@ class Server:
         self._votes += 1
         if self._votes == (len(self.echoes) + 1) // 2 + 1:
             for client, request in self._batch:
-                client.transport.write(json.dumps(self._answer(request)).encode() + b"\n")
+                client.transport.write(json.dumps(self._respond(request)).encode() + b"\n")
         if self._votes == len(self.echoes) + 1:
             self._batch = []
             if self._waiting:
                 self._begin()
 
-    def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
+    def _respond(self, request: dict[str, Any]) -> dict[str, Any]:
         if request["op"] == "write":
             self._values[request["key"]] = request["value"]
             return {"id": request["id"], "ok": True}

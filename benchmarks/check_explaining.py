@@ -23,25 +23,25 @@ from raftstorm.checkers.canonical import canonical
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.linearizability import check_register as judge
+from raftstorm.checkers.linearizability import check_register as check_one_register
 from raftstorm.checkers.linearizability.actions import actions
 from raftstorm.checkers.linearizability.outcome import Linearizable
 from raftstorm.checkers.linearizability.register import decide
 
 SIZES: Final = (300, 1_000, 10_000)
-Make = Callable[[int, int], Sequence[Event]]
+HistoryFactory = Callable[[int, int], Sequence[Event]]
 """Generates a history from a length and a seed."""
 
 
-def mixed(mix: Mix) -> Make:
+def mixed(mix: Mix) -> HistoryFactory:
     return lambda operations, seed: Simulation(mix, operations, random.Random(seed)).run().events
 
 
-def distinct(*functions: str) -> Make:
+def distinct(*functions: str) -> HistoryFactory:
     return lambda operations, seed: list(check_register.history(operations, seed, functions=functions))
 
 
-def texts(operations: int, seed: int) -> Sequence[Event]:
+def string_appends(operations: int, seed: int) -> Sequence[Event]:
     """Generates puts, appends and gets of short strings."""
     rng, state = random.Random(seed), ""
     events: list[Event] = []
@@ -65,7 +65,7 @@ def texts(operations: int, seed: int) -> Sequence[Event]:
     return events
 
 
-KINDS: Final[dict[str, Make]] = {
+KINDS: Final[dict[str, HistoryFactory]] = {
     "distinct values": distinct("read", "read", "write", "cas"),
     "distinct values, compare-and-sets": distinct("read", "cas"),
     "5 values": mixed(Mix(unknown=0)),
@@ -73,7 +73,7 @@ KINDS: Final[dict[str, Make]] = {
     "5 values, 10 unknown": mixed(Mix(unknown=10)),
     "5 values, mostly compare-and-sets": mixed(Mix(functions=("read", "cas", "cas", "cas"), unknown=10)),
     "100 values, 10 unknown": mixed(Mix(values=100, unknown=10)),
-    "texts": texts,
+    "string appends": string_appends,
 }
 
 
@@ -86,32 +86,34 @@ def corrupt_read(events: Sequence[Event], rng: random.Random) -> History:
     return History([*events[:victim], changed, *events[victim + 1 :]])
 
 
-class Explained(NamedTuple):
+class Measurement(NamedTuple):
     ratio: float
     shown: int
     minimal: bool
 
 
-def measure(history: History, initial: Any, limit_s: float) -> Explained | None:
+def measure(history: History, initial: Any, limit_s: float) -> Measurement | None:
     """Measures one history, or returns None if it is valid. Raises OutOfTime."""
     operations = tuple(history.operations)
     began = time.process_time()
     budget = Budget(lambda: limit_s - (time.process_time() - began))
     outcome, _, _ = decide(actions(operations), canonical(initial), budget)
-    judged = time.process_time()
+    decided = time.process_time()
     if isinstance(outcome, Linearizable):
         return None
-    [anomaly] = judge(operations, initial, Budget(lambda: 10 * limit_s - (time.process_time() - judged))).anomalies
-    ratio = (time.process_time() - judged) / (judged - began)
-    return Explained(ratio, len(anomaly.operations), anomaly.details["minimal"])
+    [anomaly] = check_one_register(
+        operations, initial, Budget(lambda: 10 * limit_s - (time.process_time() - decided))
+    ).anomalies
+    ratio = (time.process_time() - decided) / (decided - began)
+    return Measurement(ratio, len(anomaly.operations), anomaly.details["minimal"])
 
 
-def measured(make: Make, operations: int, seeds: int, limit_s: float) -> Iterator[Explained | None]:
+def measure_seeds(make: HistoryFactory, operations: int, seeds: int, limit_s: float) -> Iterator[Measurement | None]:
     """Measures each history. None stands for a timeout."""
     for seed in range(seeds):
         events = make(operations, seed)
         try:
-            found = measure(corrupt_read(events, random.Random(seed)), "" if make is texts else None, limit_s)
+            found = measure(corrupt_read(events, random.Random(seed)), "" if make is string_appends else None, limit_s)
         except OutOfTime:
             yield None
         else:
@@ -127,18 +129,18 @@ def main() -> None:
     options = parser.parse_args()
     for operations in options.operations:
         for name, make in KINDS.items():
-            every = list(measured(make, operations, options.seeds, options.limit))
-            found = [each for each in every if each is not None]
-            late = f", {len(every) - len(found)} not judged in time" if len(found) < len(every) else ""
+            results = list(measure_seeds(make, operations, options.seeds, options.limit))
+            found = [each for each in results if each is not None]
+            late = f", {len(results) - len(found)} not decided in time" if len(found) < len(results) else ""
             if not found:
-                print(f"{operations:,} operations, {name}: no contradiction{late}", flush=True)
+                print(f"{operations:,} operations, {name}: no violation{late}", flush=True)
                 continue
             ratios, shown = [each.ratio for each in found], [each.shown for each in found]
-            unsure = sum(not each.minimal for each in found)
+            not_minimal = sum(not each.minimal for each in found)
             print(
-                f"{operations:,} operations, {name}: {statistics.median(ratios):.1f} times judging, at worst "
+                f"{operations:,} operations, {name}: {statistics.median(ratios):.1f} times the verdict, at worst "
                 f"{max(ratios):.1f}; {statistics.median(shown):g} operations, at most {max(shown)}"
-                f"{f', {unsure} not minimal' if unsure else ''}{late}",
+                f"{f', {not_minimal} not minimal' if not_minimal else ''}{late}",
                 flush=True,
             )
 

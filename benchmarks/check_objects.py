@@ -32,9 +32,9 @@ from raftstorm.checkers.objects.decide import decide
 from raftstorm.checkers.objects.search import search
 
 SIZES: Final = (25_000, 50_000, 100_000, 200_000)
-SIZES_OF_SEARCH: Final = (100, 400)
+SEARCH_SIZES: Final = (100, 400)
 MAX_SECONDS: Final = 10.0
-MAX_SECONDS_OF_MIXES: Final = 5.0
+MIX_LIMIT_S: Final = 5.0
 ROUNDS: Final = 7
 CLIENTS: Final = 10
 FUNCTIONS: Final = {
@@ -45,20 +45,20 @@ FUNCTIONS: Final = {
 }
 
 MIXES: Final = {
-    "fifo-queue, some repeats": (Mix("fifo-queue", 100, 10, again=0.1), 5),
-    "fifo-queue, some repeats, one wrong response": (Mix("fifo-queue", 100, 10, again=0.1, wrong=True), 5),
+    "fifo-queue, some repeats": (Mix("fifo-queue", 100, 10, repeats=0.1), 5),
+    "fifo-queue, some repeats, one wrong response": (Mix("fifo-queue", 100, 10, repeats=0.1, wrong=True), 5),
     "fifo-queue, three elements": (Mix("fifo-queue", 100, 10, values=3), 5),
     "fifo-queue, drains overlap enqueues": (Mix("fifo-queue", 60, 8, drains=0.2, adds=0.8), 5),
     "fifo-queue, drains overlap all": (Mix("fifo-queue", 100, 10, drains=0.1), 5),
-    "fifo-queue, some repeats, some unknown": (Mix("fifo-queue", 100, 10, again=0.1, unknown=0.05), 5),
-    "fifo-queue, small": (Mix("fifo-queue", 30, 3, again=0.2, drains=0.1), 200),
-    "stack, some repeats": (Mix("stack", 100, 10, again=0.1), 5),
-    "stack, some repeats, one wrong response": (Mix("stack", 100, 10, again=0.1, wrong=True), 5),
+    "fifo-queue, some repeats, some unknown": (Mix("fifo-queue", 100, 10, repeats=0.1, unknown=0.05), 5),
+    "fifo-queue, small": (Mix("fifo-queue", 30, 3, repeats=0.2, drains=0.1), 200),
+    "stack, some repeats": (Mix("stack", 100, 10, repeats=0.1), 5),
+    "stack, some repeats, one wrong response": (Mix("stack", 100, 10, repeats=0.1, wrong=True), 5),
     "stack, three elements": (Mix("stack", 100, 10, values=3), 5),
-    "stack, some repeats, some unknown": (Mix("stack", 100, 10, again=0.1, unknown=0.05), 5),
+    "stack, some repeats, some unknown": (Mix("stack", 100, 10, repeats=0.1, unknown=0.05), 5),
     "stack, 1,000 operations, 3 elements": (Mix("stack", 1_000, 10, values=3), 5),
     "stack, 1,000 operations, 20 elements": (Mix("stack", 1_000, 10, values=20), 5),
-    "stack, small": (Mix("stack", 30, 3, again=0.2), 200),
+    "stack, small": (Mix("stack", 30, 3, repeats=0.2), 200),
 }
 """Each mix, with its number of histories."""
 
@@ -90,13 +90,13 @@ def history(model: str, length: int, seed: int = 1) -> Sequence[Operation]:
         if client is None:
             if begun < length:
                 begun += 1
-                adds, looks = FUNCTIONS[model]
-                f = rng.choice((adds, looks))
+                adds, observes = FUNCTIONS[model]
+                f = rng.choice((adds, observes))
                 argument = begun if f == adds else rng.randint(1, begun) if model == "set" else None
                 client = open_[at] = Client(processes[at], f, argument)
                 record(client, EventType.INVOKE, argument)
         elif not client.done:
-            effect(model, client, contents, rng)
+            apply_operation(model, client, contents, rng)
         elif client.f in ("dequeue", "pop") and rng.random() < 0.01:
             record(client, EventType.INFO, None)
             processes[at] += CLIENTS
@@ -107,7 +107,7 @@ def history(model: str, length: int, seed: int = 1) -> Sequence[Operation]:
     return History(events).operations
 
 
-def effect(model: str, client: Client, contents: Any, rng: random.Random) -> None:
+def apply_operation(model: str, client: Client, contents: Any, rng: random.Random) -> None:
     client.done = True
     if client.f == "contains":
         client.response = [client.argument, client.argument in contents]
@@ -123,14 +123,14 @@ def effect(model: str, client: Client, contents: Any, rng: random.Random) -> Non
         client.response = contents.pop() if model == "stack" else contents.popleft()
 
 
-def fast(model: str, size: int) -> tuple[float, str]:
+def time_specialized(model: str, size: int) -> tuple[float, str]:
     operations = history(model, size)
     began = time.process_time()
     result = check_object(model, operations)
     return time.process_time() - began, f"{result.verdict.value} by {result.algorithm}"
 
 
-def general(model: str, size: int) -> tuple[float, str]:
+def time_general(model: str, size: int) -> tuple[float, str]:
     actions = MODELS[model].relevant(read_actions(MODELS[model], history(model, size)))
     began = time.process_time()
     budget = Budget(seconds_left=lambda: MAX_SECONDS - (time.process_time() - began))
@@ -145,18 +145,18 @@ Timing: TypeAlias = tuple[float, int]
 """CPU time for all histories of a mix, and how many were not decided."""
 
 
-def ours(model: Model, histories: Sequence[Sequence[Action]]) -> Timing:
+def time_raftstorm(model: Model, histories: Sequence[Sequence[Action]]) -> Timing:
     began, late = time.process_time(), 0
     for actions in histories:
         try:
-            decide(model, actions, _seconds(MAX_SECONDS_OF_MIXES))
+            decide(model, actions, _seconds(MIX_LIMIT_S))
         except OutOfTime:
             late += 1
     return time.process_time() - began, late
 
 
-def theirs(porcupine: peer.Porcupine, model: str, histories: Sequence[History]) -> Timing:
-    measured = porcupine.check(histories, MAX_SECONDS_OF_MIXES, model)
+def time_porcupine(porcupine: peer.Porcupine, model: str, histories: Sequence[History]) -> Timing:
+    measured = porcupine.check(histories, MIX_LIMIT_S, model)
     return sum(each.cpu_s for each in measured), sum(each.verdict == "unknown" for each in measured)
 
 
@@ -165,14 +165,14 @@ def _seconds(most: float) -> Budget:
     return Budget(seconds_left=lambda: most - (time.process_time() - began))
 
 
-def mixes(porcupine: peer.Porcupine | None) -> None:
+def measure_mixes(porcupine: peer.Porcupine | None) -> None:
     for name, (mix, count) in MIXES.items():
         histories = [container_histories.history(mix, seed) for seed in range(count)]
         model = MODELS[mix.model]
         actions = [read_actions(model, history.operations) for history in histories]
-        sides: dict[str, Callable[[], Timing]] = {"raftstorm": partial(ours, model, actions)}
+        sides: dict[str, Callable[[], Timing]] = {"raftstorm": partial(time_raftstorm, model, actions)}
         if porcupine is not None:
-            sides["Porcupine"] = partial(theirs, porcupine, mix.model, histories)
+            sides["Porcupine"] = partial(time_porcupine, porcupine, mix.model, histories)
         rounds = [{side: run() for side, run in sides.items()}]
         while len(rounds) < ROUNDS and all(seconds < 1 for seconds, _ in rounds[0].values()):
             rounds.append({side: run() for side, run in sides.items()})
@@ -189,16 +189,16 @@ def main() -> None:
     options = parser.parse_args()
     if options.only is None:
         measure_distinct_elements(options.operations)
-    mixes(options.porcupine)
+    measure_mixes(options.porcupine)
 
 
 def measure_distinct_elements(sizes: Sequence[int]) -> None:
     for model in FUNCTIONS:
         for size in sizes:
-            seconds, measured = fast(model, size)
+            seconds, measured = time_specialized(model, size)
             print(f"{model:16} {size:>8,} operations: {seconds:7.2f} s CPU, {measured}", flush=True)
-        for size in SIZES_OF_SEARCH:
-            seconds, measured = general(model, size)
+        for size in SEARCH_SIZES:
+            seconds, measured = time_general(model, size)
             print(f"{model:16} {size:>8,} operations: {seconds:7.2f} s CPU, {measured}", flush=True)
 
 

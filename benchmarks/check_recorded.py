@@ -28,14 +28,14 @@ Round = tuple[float, float, list[str]]
 """Wall-clock seconds, CPU seconds and verdicts."""
 
 
-def ours(histories: Sequence[History]) -> Round:
+def time_raftstorm(histories: Sequence[History]) -> Round:
     began, cpu = time.perf_counter(), time.process_time()
     results = [Linearizability().check(Recording(history), Budget()) for history in histories]
     verdicts = [str(result.verdict == "valid").lower() for result in results]
     return time.perf_counter() - began, time.process_time() - cpu, verdicts
 
 
-def theirs(porcupine: peer.Porcupine, histories: Sequence[History]) -> Round:
+def time_porcupine(porcupine: peer.Porcupine, histories: Sequence[History]) -> Round:
     measured = porcupine.check(histories, LIMIT_S)
     return (
         sum(each.seconds for each in measured),
@@ -58,12 +58,12 @@ def main() -> None:
 
 
 def compare(histories: Sequence[History], porcupine: peer.Porcupine | None) -> None:
-    seconds, cpu_s, verdicts = min(ours(histories) for _ in range(ROUNDS))
+    seconds, cpu_s, verdicts = min(time_raftstorm(histories) for _ in range(ROUNDS))
     valid = verdicts.count("true")
     print(f"{len(histories)} histories: {seconds:.3f} s ({cpu_s:.3f} s CPU), {valid} of them valid")
     if porcupine is None:
         return
-    their_seconds, their_cpu_s, their_verdicts = min(theirs(porcupine, histories) for _ in range(ROUNDS))
+    their_seconds, their_cpu_s, their_verdicts = min(time_porcupine(porcupine, histories) for _ in range(ROUNDS))
     agreed = "the same verdicts" if verdicts == their_verdicts else "DIFFERENT verdicts"
     print(
         f"Porcupine: {their_seconds:.3f} s ({their_cpu_s:.3f} s CPU), {their_seconds / seconds:.1f} times as "

@@ -38,8 +38,7 @@ PORCUPINE_LIMIT_S: Final = 300.0
 def history(
     operations: int, seed: int = 1, clients: int = 10, functions: Sequence[str] = ("read", "read", "write", "cas")
 ) -> Iterator[Event]:
-    """A linearizable history: each operation takes effect at some moment while it is open, and clients are never
-    idle."""
+    """Generates a linearizable history in which clients are never idle."""
     rng = random.Random(seed)
     index, value = 0, 0
     state: Any = None

@@ -20,7 +20,7 @@ NAMES: Final = {"fifo-queue": ("enqueue", "dequeue"), "stack": ("push", "pop")}
 
 @dataclass(frozen=True)
 class Mix:
-    """A workload. `values` is the number of distinct elements (0 for unlimited). `again`, `drains` and `unknown` are
+    """A workload. `values` is the number of distinct elements (0 for unlimited). `repeats`, `drains` and `unknown` are
     the probabilities of a repeated element, of a removal being a drain, and of a timeout.
     """
 
@@ -28,7 +28,7 @@ class Mix:
     operations: int
     clients: int
     values: int = 0
-    again: float = 0.0
+    repeats: float = 0.0
     drains: float = 0.0
     unknown: float = 0.0
     adds: float = 0.5
@@ -39,15 +39,15 @@ class Mix:
 class _Open:
     process: int
     f: str
-    asked: Any
-    answer: Any = None
+    argument: Any
+    response: Any = None
     done: bool = False
 
 
 class _Clients:
     def __init__(self, mix: Mix, seed: int) -> None:
         self.mix, self.rng = mix, random.Random(seed)
-        self.inside: deque[int] = deque()
+        self.contents: deque[int] = deque()
         self.events: list[Event] = []
         self.added: list[int] = []
 
@@ -67,7 +67,7 @@ class _Clients:
                 self.take_effect(call)
             else:
                 lost = rng.random() < mix.unknown
-                self.record(call, EventType.INFO if lost else EventType.OK, None if lost else call.answer)
+                self.record(call, EventType.INFO if lost else EventType.OK, None if lost else call.response)
                 processes[at] += mix.clients * lost
                 del open_[at]
         return History(self.events)
@@ -78,27 +78,27 @@ class _Clients:
             call = _Open(process, adds, self.element())
         else:
             call = _Open(process, "drain" if self.rng.random() < self.mix.drains else takes, None)
-        self.record(call, EventType.INVOKE, call.asked)
+        self.record(call, EventType.INVOKE, call.argument)
         return call
 
     def element(self) -> int:
         mix = self.mix
         if mix.values:
             return self.rng.randrange(mix.values)
-        new = len(self.added) if not self.added or self.rng.random() >= mix.again else self.rng.choice(self.added)
+        new = len(self.added) if not self.added or self.rng.random() >= mix.repeats else self.rng.choice(self.added)
         self.added.append(new)
         return new
 
     def take_effect(self, call: _Open) -> None:
         call.done = True
-        if call.asked is not None:
-            call.answer = call.asked
-            self.inside.append(call.asked)
+        if call.argument is not None:
+            call.response = call.argument
+            self.contents.append(call.argument)
         elif call.f == "drain":
-            call.answer = list(self.inside)
-            self.inside.clear()
-        elif self.inside:
-            call.answer = self.inside.pop() if self.mix.model == "stack" else self.inside.popleft()
+            call.response = list(self.contents)
+            self.contents.clear()
+        elif self.contents:
+            call.response = self.contents.pop() if self.mix.model == "stack" else self.contents.popleft()
 
     def record(self, call: _Open, kind: EventType, value: Any) -> None:
         at = len(self.events)
@@ -110,13 +110,13 @@ def history(mix: Mix, seed: int) -> History:
     return _swap_responses(found, random.Random(seed)) if mix.wrong else found
 
 
-def _swap_responses(right: History, rng: random.Random) -> History:
+def _swap_responses(valid: History, rng: random.Random) -> History:
     """Swaps the responses of two adjacent removals that differ, if there are any."""
-    events = list(right.events)
-    answers = [at for at, event in enumerate(events) if event.type is EventType.OK and event.f in ("dequeue", "pop")]
+    events = list(valid.events)
+    removals = [at for at, event in enumerate(events) if event.type is EventType.OK and event.f in ("dequeue", "pop")]
     pairs = [
         (one, other)
-        for one, other in zip(answers, answers[2:], strict=False)
+        for one, other in zip(removals, removals[2:], strict=False)
         if events[one].value != events[other].value
     ]
     if pairs:

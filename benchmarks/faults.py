@@ -40,7 +40,7 @@ from raftstorm.harness.world.sync import Queue
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 TARGET_S = {"clock": 1.0, "disk": 1.0}
-WANTED_OTHERS_S = 0.5
+DEFAULT_TARGET_S = 0.5
 LEADER_S = 30.0
 CALL_TIMEOUT_S = 1.0
 BETWEEN_WRITES_S = 0.05
@@ -55,11 +55,11 @@ class Row:
     kind: str
     variant: str
     rounds: int
-    in_force_s: float
-    in_force_worst_s: float
-    proven_s: float
-    lifted_s: float
-    lifted_worst_s: float
+    active_s: float
+    active_worst_s: float
+    verified_s: float
+    healed_s: float
+    healed_worst_s: float
 
 
 class Events:
@@ -80,7 +80,7 @@ class Events:
         return f"f{len(self._events)}"
 
     async def completed(self, fault: str, action: str) -> Event:
-        """The `ok` of a fault's action, whichever draw it is of. Raises TimeoutError."""
+        """Waits for the `ok` of a fault's action, from any attempt. Raises TimeoutError."""
         async with asyncio.timeout(FAULT_S):
             while (event := self._ok(fault, action)) is None:  # noqa: ASYNC110
                 await asyncio.sleep(0.005)
@@ -88,12 +88,12 @@ class Events:
 
     def seconds(self, event: Event) -> float:
         """Returns the time since the invocation. A retried fault is timed from the attempt that took effect."""
-        (asked,) = [
+        (invocation,) = [
             other
             for other in self._events
             if other.type is EventType.INVOKE and (other.fault, other.value) == (event.fault, event.value)
         ]
-        return (event.time - asked.time) / 1e9
+        return (event.time - invocation.time) / 1e9
 
     def _ok(self, fault: str, action: str) -> Event | None:
         for event in reversed(self._events):
@@ -103,7 +103,7 @@ class Events:
         return None
 
 
-async def measured(kinds: Mapping[str, FaultKind], rounds: int) -> list[Row]:
+async def measure(kinds: Mapping[str, FaultKind], rounds: int) -> list[Row]:
     faulty_disks = needs_faulty_disks(list(kinds))
     name, image = f"benchmark-{uuid4().hex[:8]}", ensure(lambda line: None)
     cluster = DockerCluster(name, NODES, image=image, faulty_disks=faulty_disks)
@@ -116,7 +116,7 @@ async def measured(kinds: Mapping[str, FaultKind], rounds: int) -> list[Row]:
         monitor.start()
         writing = [asyncio.create_task(_write(world, node)) for node in cluster.nodes]
         try:
-            return await _all(world, cluster.capabilities(world, SYSTEM), monitor, kinds, rounds)
+            return await _measure_variants(world, cluster.capabilities(world, SYSTEM), monitor, kinds, rounds)
         finally:
             for task in writing:
                 task.cancel()
@@ -137,11 +137,11 @@ async def _write(world: RealWorld, node: Node) -> None:
         session.close()
 
 
-async def _all(
-    world: RealWorld, able: Capabilities, monitor: Monitor, kinds: Mapping[str, FaultKind], rounds: int
+async def _measure_variants(
+    world: RealWorld, capabilities: Capabilities, monitor: Monitor, kinds: Mapping[str, FaultKind], rounds: int
 ) -> list[Row]:
     events, commands = Events(world), Queue[Command](world)
-    nemesis = Nemesis(world, kinds, able, events, monitor.view)
+    nemesis = Nemesis(world, kinds, capabilities, events, monitor.view)
     running = world.spawn(nemesis.run(commands), name="nemesis")
     rows = [
         await _row(events, commands, monitor, name, variant, rounds)
@@ -156,20 +156,20 @@ async def _all(
 
 async def _row(events: Events, commands: Queue[Command], monitor: Monitor, kind: str, variant: str, rounds: int) -> Row:
     begun: list[float] = []
-    proven: list[float] = []
-    lifted: list[float] = []
+    verified: list[float] = []
+    healed: list[float] = []
     for _ in range(rounds):
-        await _leader(monitor)
+        await _wait_for_leader(monitor)
         fault = events.next_fault()
         commands.put(Begin(fault, kind, variant, insist=True))
         event = await events.completed(fault, "begin")
-        proven.append(events.seconds(event))
-        begun.append(in_force_after_s(event) or proven[-1])
+        verified.append(events.seconds(event))
+        begun.append(in_force_after_s(event) or verified[-1])
         commands.put(End(fault))
-        lifted.append(events.seconds(await events.completed(fault, "end")))
-    row = Row(kind, variant, rounds, median(begun), max(begun), median(proven), median(lifted), max(lifted))
-    told = f"in force {row.in_force_s:.2f} s, proven {row.proven_s:.2f} s, lifted {row.lifted_s:.2f} s"
-    print(f"{kind} {variant}: {told}", flush=True)
+        healed.append(events.seconds(await events.completed(fault, "end")))
+    row = Row(kind, variant, rounds, median(begun), max(begun), median(verified), median(healed), max(healed))
+    summary = f"active {row.active_s:.2f} s, verified {row.verified_s:.2f} s, healed {row.healed_s:.2f} s"
+    print(f"{kind} {variant}: {summary}", flush=True)
     return row
 
 
@@ -178,7 +178,7 @@ def in_force_after_s(event: Event) -> float | None:
     return (event.evidence or {}).get(IN_FORCE)
 
 
-async def _leader(monitor: Monitor) -> None:
+async def _wait_for_leader(monitor: Monitor) -> None:
     async with asyncio.timeout(LEADER_S):
         while monitor.leader() is None:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
@@ -189,33 +189,33 @@ def table(rows: Sequence[Row]) -> str:
     lines = []
     for kind in dict.fromkeys(row.kind for row in rows):
         own = [row for row in rows if row.kind == kind]
-        worst = max(own, key=lambda row: row.in_force_s)
-        target_s = TARGET_S.get(kind, WANTED_OTHERS_S)
+        worst = max(own, key=lambda row: row.active_s)
+        target_s = TARGET_S.get(kind, DEFAULT_TARGET_S)
         lines.append(
             [
                 kind,
-                median(row.in_force_s for row in own),
-                worst.in_force_s,
+                median(row.active_s for row in own),
+                worst.active_s,
                 worst.variant,
-                max(row.in_force_worst_s for row in own),
+                max(row.active_worst_s for row in own),
                 target_s,
-                "yes" if worst.in_force_s <= target_s else "no",
-                max(row.proven_s for row in own),
-                median(row.lifted_s for row in own),
-                max(row.lifted_s for row in own),
+                "yes" if worst.active_s <= target_s else "no",
+                max(row.verified_s for row in own),
+                median(row.healed_s for row in own),
+                max(row.healed_s for row in own),
             ]
         )
     headers = [
         "kind",
-        "in force",
-        "worst variant",
-        "which",
-        "worst of all",
-        "wanted",
+        "active",
+        "slowest variant",
+        "name",
+        "slowest round",
+        "target",
         "met",
-        "proven, worst variant",
-        "lifted",
-        "worst variant",
+        "verified, slowest",
+        "healed",
+        "slowest variant",
     ]
     return tabulate(lines, headers=headers, floatfmt=".2f")
 
@@ -224,10 +224,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--kinds", default="all", help="comma-separated")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--json", type=Path, help="every variant's figures go to this file")
+    parser.add_argument("--json", type=Path, help="write every variant's figures to this file")
     options = parser.parse_args()
     kinds = load_kinds(build_experiment({"nemesis": options.kinds}).nemesis)
-    rows = asyncio.run(measured(kinds, options.rounds))
+    rows = asyncio.run(measure(kinds, options.rounds))
     print(table(rows))
     if options.json is not None:
         options.json.write_text(json.dumps([asdict(row) for row in rows], indent=1))

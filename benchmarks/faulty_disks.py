@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from statistics import median
 from uuid import uuid4
 
-from benchmarks.load import Load, Measured, measure
+from benchmarks.load import Load, LoadResult, measure
 from benchmarks.node_throughput import wait_for_leader
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
@@ -43,17 +43,17 @@ async def main() -> None:
         await cluster.up()
         ratios = []
         for number in range(options.rounds):
-            plain = await _measured(cluster.nodes, f"{PLAIN}-{number}", load)
-            frail = await _measured(cluster.nodes, f"{IMAGE.data}/{number}", load)
-            ratios.append(frail.rate / plain.rate)
-            print(f"{_line('plain', plain)} | {_line('frail', frail)} | {ratios[-1]:.2f}", flush=True)
+            plain = await _measure_in(cluster.nodes, f"{PLAIN}-{number}", load)
+            faulty = await _measure_in(cluster.nodes, f"{IMAGE.data}/{number}", load)
+            ratios.append(faulty.rate / plain.rate)
+            print(f"{_line('plain', plain)} | {_line('faulty', faulty)} | {ratios[-1]:.2f}", flush=True)
         print(f"median of {len(ratios)}: {median(ratios):.2f} of plain disks")
-        await _faults(cluster.capabilities(RealWorld(seed=1), SYSTEM), names)
+        await _time_faults(cluster.capabilities(RealWorld(seed=1), SYSTEM), names)
     finally:
         await cluster.down()
 
 
-async def _measured(nodes: Sequence[Node], data: str, load: Load) -> Measured:
+async def _measure_in(nodes: Sequence[Node], data: str, load: Load) -> LoadResult:
     for node in nodes:
         if (pid := await SYSTEM.pid(node)) is not None:
             await node.control.run(f"kill -9 {pid}; while [ -d /proc/{pid} ]; do sleep 0.01; done")
@@ -64,21 +64,21 @@ async def _measured(nodes: Sequence[Node], data: str, load: Load) -> Measured:
     return await measure(addresses, load)
 
 
-async def _faults(able: Capabilities, names: Sequence[str]) -> None:
-    assert able.disks is not None
-    assert able.power is not None
-    for words, act in (
-        ("full", able.disks.fail(names, DiskFailure.FULL)),
-        ("mended", able.disks.repair(names)),
-        ("power cut", able.power.cut(names)),
-        ("restored", able.power.restore(names)),
+async def _time_faults(capabilities: Capabilities, names: Sequence[str]) -> None:
+    assert capabilities.disks is not None
+    assert capabilities.power is not None
+    for label, act in (
+        ("full", capabilities.disks.fail(names, DiskFailure.FULL)),
+        ("repaired", capabilities.disks.repair(names)),
+        ("power cut", capabilities.power.cut(names)),
+        ("restored", capabilities.power.restore(names)),
     ):
         began = time.monotonic()
         evidence = await act
-        print(f"{words} on five nodes: {time.monotonic() - began:.2f} s {evidence.reason or ''}")
+        print(f"{label} on five nodes: {time.monotonic() - began:.2f} s {evidence.reason or ''}")
 
 
-def _line(name: str, measured: Measured) -> str:
+def _line(name: str, measured: LoadResult) -> str:
     latencies = f"p50 {measured.quantile_ms(0.5):.1f} ms, p99 {measured.quantile_ms(0.99):.1f} ms"
     return f"{name} {measured.rate:,.0f}/s ({latencies})"
 

@@ -24,7 +24,7 @@ class Load(NamedTuple):
     seconds: float = 4.0
 
 
-class Measured(NamedTuple):
+class LoadResult(NamedTuple):
     """The operations acknowledged in `seconds` after the warm-up, and their sorted latencies in seconds."""
 
     ok: int
@@ -104,7 +104,7 @@ class _Client(asyncio.Protocol):
             self._transport.close()
 
 
-async def measure(addresses: Sequence[Address], load: Load) -> Measured:
+async def measure(addresses: Sequence[Address], load: Load) -> LoadResult:
     """Raises OSError if a connection fails or ends early."""
     loop = asyncio.get_running_loop()
     begins = time.monotonic() + load.warm_up_s
@@ -119,4 +119,4 @@ async def measure(addresses: Sequence[Address], load: Load) -> Measured:
             client.done.cancel()
             client.close()
     latencies = sorted(latency for client in clients for latency in client.latencies)
-    return Measured(len(latencies), sum(client.refused for client in clients), load.seconds, latencies)
+    return LoadResult(len(latencies), sum(client.refused for client in clients), load.seconds, latencies)

@@ -21,7 +21,7 @@ from tabulate import tabulate
 
 TARGET_S = 2.0
 DEADLINE_S = 120.0
-LOOK_S = 0.005
+POLL_S = 0.005
 NAME = "measured"
 
 
@@ -51,8 +51,8 @@ def measure(nodes: int) -> tuple[float, float]:
 def seen_after_s(began: float, path: Path, process: subprocess.Popen[bytes]) -> float:
     while not path.exists():
         if process.poll() is not None or time.monotonic() - began > DEADLINE_S:
-            raise SystemExit(f"the run did not get so far as to make {path.name}")
-        time.sleep(LOOK_S)
+            raise SystemExit(f"the run ended before creating {path.name}")
+        time.sleep(POLL_S)
     return time.monotonic() - began
 
 
@@ -65,9 +65,9 @@ def main() -> None:
     measured = [measure(options.nodes) for _ in range(options.rounds)]
     rows = [
         [what, round(median(seconds), 2), round(min(seconds), 2), round(max(seconds), 2)]
-        for what, seconds in zip(("the run's folder", "a leader"), zip(*measured, strict=True), strict=True)
+        for what, seconds in zip(("the run directory", "a leader"), zip(*measured, strict=True), strict=True)
     ]
-    print(tabulate(rows, headers=["seconds until", "median", "least", "most"]))
+    print(tabulate(rows, headers=["seconds until", "median", "min", "max"]))
     leader_s = median(leader for _, leader in measured)
     print(f"load average: {load:.1f} on {os.cpu_count()} CPUs")
     print(f"a leader within {TARGET_S:g} s: {'yes' if leader_s <= TARGET_S else 'NO'}")

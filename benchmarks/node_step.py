@@ -27,7 +27,7 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 NAMES = ("n1", "n2", "n3")
-TURN = 16
+BATCH_SIZE = 16
 
 
 class Nodes:
@@ -39,25 +39,25 @@ class Nodes:
         self._clocks = Clocks
         self._now = 0.0
         self._work: deque[tuple[str, str, Any]] = deque()
-        self.answered = 0
+        self.responses = 0
         self.nodes = {
             name: Node(NodeConfig(node=name, peers=frozenset(NAMES)), {}, random.Random(name), self.clocks)
             for name in NAMES
         }
         for name, node in self.nodes.items():
-            self.carry_out(name, node.start(self.clocks))
+            self.apply_effects(name, node.start(self.clocks))
         self.run()
         while not any(node.raft.role == "leader" for node in self.nodes.values()):
             self._now = min(node.deadline() for node in self.nodes.values())
             for name, node in self.nodes.items():
-                self.carry_out(name, node.tick(self.clocks))
+                self.apply_effects(name, node.tick(self.clocks))
             self.run()
 
     @property
     def clocks(self) -> Any:
         return self._clocks(self._now, self._now)
 
-    def carry_out(self, name: str, effects: Iterable[Any]) -> None:
+    def apply_effects(self, name: str, effects: Iterable[Any]) -> None:
         for effect in effects:
             match type(effect).__name__:
                 case "Send":
@@ -66,7 +66,7 @@ class Nodes:
                     self._work.append((name, "", effect.token))
                 case "Reply":
                     assert effect.response["ok"], effect.response
-                    self.answered += 1
+                    self.responses += 1
 
     def run(self) -> None:
         """Delivers messages until the nodes are idle."""
@@ -74,28 +74,28 @@ class Nodes:
             name, sender, what = self._work.popleft()
             node = self.nodes[name]
             effects = node.peer_message(sender, what, self.clocks) if sender else node.synced(what, self.clocks)
-            self.carry_out(name, effects)
+            self.apply_effects(name, effects)
 
-    def turn(self, number: int) -> None:
+    def send_batch(self, number: int) -> None:
         """Sends TURN requests to one node and advances time by a millisecond."""
         name = NAMES[number % len(NAMES)]
         node = self.nodes[name]
-        for place in range(TURN):
-            node.client_line(1, _request(number, place), self.clocks, more=True)
-        self.carry_out(name, node.settle(self.clocks))
+        for slot in range(BATCH_SIZE):
+            node.client_line(1, _request(number, slot), self.clocks, more=True)
+        self.apply_effects(name, node.settle(self.clocks))
         self.run()
         self._now += 0.001
         for name, node in self.nodes.items():
             if node.deadline() <= self._now:
-                self.carry_out(name, node.tick(self.clocks))
+                self.apply_effects(name, node.tick(self.clocks))
         self.run()
 
 
-def _request(number: int, place: int) -> dict[str, Any]:
-    request = {"id": place, "key": f"k{place}"}
-    match place % 4:
+def _request(number: int, slot: int) -> dict[str, Any]:
+    request = {"id": slot, "key": f"k{slot}"}
+    match slot % 4:
         case 0 | 2:
-            return {**request, "op": "write", "value": number, "session": f"s{place}", "seq": number + 1}
+            return {**request, "op": "write", "value": number, "session": f"s{slot}", "seq": number + 1}
         case 1:
             return {**request, "op": "read"}
         case _:
@@ -106,10 +106,10 @@ def work(operations: int) -> float:
     """Returns the CPU seconds used."""
     nodes = Nodes()
     began = time.process_time()
-    for number in range(operations // TURN):
-        nodes.turn(number)
+    for number in range(operations // BATCH_SIZE):
+        nodes.send_batch(number)
     took = time.process_time() - began
-    assert nodes.answered == operations // TURN * TURN
+    assert nodes.responses == operations // BATCH_SIZE * BATCH_SIZE
     return took
 
 
@@ -127,8 +127,8 @@ def count(operations: int) -> float:
         return trace
 
     sys.settrace(trace)
-    for number in range(operations // TURN):
-        nodes.turn(number)
+    for number in range(operations // BATCH_SIZE):
+        nodes.send_batch(number)
     sys.settrace(None)
     return float(counted)
 
@@ -144,13 +144,13 @@ def checked_out(commit: str) -> Iterator[Path]:
             subprocess.run(["git", "-C", ROOT, "worktree", "remove", "--force", tree], check=True)
 
 
-def measured(tree: Path, operations: int, what: str = "work") -> float:
+def measure_tree(tree: Path, operations: int, what: str = "work") -> float:
     """Measures the node of the given source tree in a new process."""
     command = [sys.executable, __file__, "--worker", what, "--operations", str(operations)]
     environment = {**os.environ, "PYTHONPATH": str(tree)}
     done = subprocess.run(command, env=environment, cwd=tree, check=True, capture_output=True, text=True)
     result, node = done.stdout.split()
-    assert Path(node).is_relative_to(tree.resolve()), f"{node} is not of {tree}"
+    assert Path(node).is_relative_to(tree.resolve()), f"{node} is outside {tree}"
     return float(result)
 
 
@@ -167,7 +167,7 @@ def main() -> None:
         done = {"work": work, "count": count}[options.worker](options.operations)
         print(done, Path(str(node_image.__file__)).resolve())
     elif options.against is None:
-        took = [measured(ROOT, options.operations) for _ in range(options.pairs)]
+        took = [measure_tree(ROOT, options.operations) for _ in range(options.pairs)]
         print(f"{1e6 * median(took) / options.operations:.1f} us of CPU an operation")
     else:
         with checked_out(options.against) as tree:
@@ -186,11 +186,11 @@ def add_package_alias(tree: Path) -> None:
 
 def compare(older: Path, operations: int, pairs: int) -> None:
     few = operations // 10
-    now, before = measured(ROOT, few, "count"), measured(older, few, "count")
+    now, before = measure_tree(ROOT, few, "count"), measure_tree(older, few, "count")
     print(f"{now / few:.0f} bytecodes an operation, before {before / few:.0f}, {now / before:.4f}", flush=True)
     ratios = []
     for _ in range(pairs):
-        now, before = measured(ROOT, operations), measured(older, operations)
+        now, before = measure_tree(ROOT, operations), measure_tree(older, operations)
         ratios.append(now / before)
         print(
             f"{1e6 * now / operations:.1f} us an operation, before {1e6 * before / operations:.1f}, {ratios[-1]:.3f}",

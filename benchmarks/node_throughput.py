@@ -26,7 +26,7 @@ from statistics import median
 from uuid import uuid4
 
 from benchmarks import bare_server
-from benchmarks.load import Address, Load, Measured, measure
+from benchmarks.load import Address, Load, LoadResult, measure
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
 from raftstorm.harness.node import Node
@@ -95,12 +95,19 @@ def _knows_leader(host: str, port: int) -> bool:
         return False
 
 
-def measure_nodes(load: Load, nodes: int, profile: Path | None) -> Measured:
+def measure_nodes(load: Load, nodes: int, profile: Path | None) -> LoadResult:
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as name:
         folder = Path(name)
         configurations, addresses = _configure(folder, nodes)
         commands = [
-            [sys.executable, *_profiled(profile, path.stem), "-m", "node_image.runtime", "--config", str(path)]
+            [
+                sys.executable,
+                *_profiled(profile, path.stem),
+                "-m",
+                "raftstorm.node_image.runtime",
+                "--config",
+                str(path),
+            ]
             for path in configurations
         ]
         with processes(commands, folder):
@@ -108,11 +115,11 @@ def measure_nodes(load: Load, nodes: int, profile: Path | None) -> Measured:
             return asyncio.run(measure(addresses, load))
 
 
-def measure_docker(load: Load, nodes: int) -> Measured:
+def measure_docker(load: Load, nodes: int) -> LoadResult:
     return asyncio.run(_measure_docker(load, nodes))
 
 
-async def _measure_docker(load: Load, nodes: int) -> Measured:
+async def _measure_docker(load: Load, nodes: int) -> LoadResult:
     async with _containers(nodes) as containers:
         await SYSTEM.install(containers, {})
         await asyncio.gather(*(SYSTEM.start(node) for node in containers))
@@ -121,11 +128,11 @@ async def _measure_docker(load: Load, nodes: int) -> Measured:
         return await measure(addresses, load)
 
 
-def measure_relayed_docker(load: Load, nodes: int) -> Measured:
+def measure_relayed_docker(load: Load, nodes: int) -> LoadResult:
     return asyncio.run(_measure_relayed_docker(load, nodes))
 
 
-async def _measure_relayed_docker(load: Load, nodes: int) -> Measured:
+async def _measure_relayed_docker(load: Load, nodes: int) -> LoadResult:
     """The bare server in one container, its relays in five others."""
     async with _containers(nodes + 1) as (server, *relays):
         address = f"{server.peer_address.rpartition(':')[0]}:{CLIENT_PORT}"
@@ -154,7 +161,7 @@ async def _start_bare(node: Node, role: str) -> None:
 
 
 async def _wait_hello(host: str, port: int) -> None:
-    """A published port accepts for a server that does not listen yet: only its hello says that it is there."""
+    """Waits for the greeting, because a published port accepts connections before the server listens."""
     async with asyncio.timeout(ELECTION_DEADLINE_S):
         while True:
             with contextlib.suppress(OSError):
@@ -170,7 +177,7 @@ def _profiled(profile: Path | None, node: str) -> list[str]:
     return [] if profile is None else ["-m", "cProfile", "-o", str(profile / f"{node}.profile")]
 
 
-def measure_relayed(load: Load, nodes: int) -> Measured:
+def measure_relayed(load: Load, nodes: int) -> LoadResult:
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as name, contextlib.ExitStack() as stack:
         folder = Path(name)
         server = stack.enter_context(processes([[*BARE, "server", str(folder / "log")]], folder))
@@ -179,7 +186,7 @@ def measure_relayed(load: Load, nodes: int) -> Measured:
         return asyncio.run(measure([("127.0.0.1", _port(relay)) for relay in relays], load))
 
 
-def measure_replicating(load: Load, nodes: int) -> Measured:
+def measure_replicating(load: Load, nodes: int) -> LoadResult:
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as name, contextlib.ExitStack() as stack:
         folder = Path(name)
         echoes = stack.enter_context(processes([[*BARE, "echo"]] * (nodes - 1), folder))
@@ -201,7 +208,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--read-mode", default="linearizable")
     parser.add_argument("--docker", action="store_true", help="nodes in containers")
-    parser.add_argument("--profile", type=Path, help="nodes' cProfile results go to this folder")
+    parser.add_argument("--profile", type=Path, help="write the nodes' cProfile results to this directory")
     options = parser.parse_args()
     load = Load(options.clients, seconds=options.seconds, read_mode=options.read_mode)
     ratios: list[tuple[float, float]] = []
@@ -218,7 +225,7 @@ def main() -> None:
     print(f"medians of {len(ratios)}: {of_relayed:.2f} of relayed, {of_replicating:.2f} of replicating")
 
 
-def _line(name: str, measured: Measured) -> str:
+def _line(name: str, measured: LoadResult) -> str:
     latencies = f"p50 {measured.quantile_ms(0.5):.1f} ms, p99 {measured.quantile_ms(0.99):.1f} ms"
     refused = f", {measured.refused} refused" if measured.refused else ""
     return f"{name} {measured.rate:,.0f}/s ({latencies}{refused})"

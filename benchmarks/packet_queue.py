@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from statistics import median
 from uuid import uuid4
 
-from benchmarks.load import Address, Load, Measured, measure
+from benchmarks.load import Address, Load, LoadResult, measure
 from benchmarks.node_throughput import wait_for_leader
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
 from raftstorm.harness.cluster.docker.image import ensure
@@ -26,7 +26,7 @@ from raftstorm.harness.shell.queueing import Queueing
 from raftstorm.harness.systems.raft import SYSTEM
 
 FAULT = "nothing"
-SPENT = "cat /proc/[0-9]*/stat 2>/dev/null | sed 's/.*) //' | awk '{ spent += $12 + $13 } END { print spent }'"
+CPU_TICKS = "cat /proc/[0-9]*/stat 2>/dev/null | sed 's/.*) //' | awk '{ spent += $12 + $13 } END { print spent }'"
 """Prints the ticks of user and system time of all processes."""
 
 
@@ -51,7 +51,7 @@ async def main() -> None:
         for number in range(options.rounds):
             both = {}
             for queued in (False, True) if number % 2 == 0 else (True, False):
-                both[queued] = await (_queued if queued else _costing)(nodes, addresses, load)
+                both[queued] = await (_measure_queued if queued else _measure_with_cpu)(nodes, addresses, load)
             (free, free_ms), (slow, slow_ms) = both[False], both[True]
             rates.append(slow.rate / free.rate)
             costs.append(free_ms / slow_ms)
@@ -61,36 +61,38 @@ async def main() -> None:
         await cluster.down()
 
 
-async def _costing(nodes: Mapping[str, Node], addresses: list[Address], load: Load) -> tuple[Measured, float]:
-    """And the milliseconds of processor time that an operation took."""
-    before_s = await _processor_s(nodes)
+async def _measure_with_cpu(
+    nodes: Mapping[str, Node], addresses: list[Address], load: Load
+) -> tuple[LoadResult, float]:
+    """Also returns the CPU milliseconds per operation."""
+    before_s = await _cpu_s(nodes)
     measured = await measure(addresses, load)
-    spent_s = await _processor_s(nodes) - before_s
+    spent_s = await _cpu_s(nodes) - before_s
     operations = measured.rate * (load.warm_up_s + load.seconds)
     return measured, 1000 * spent_s / operations
 
 
-async def _processor_s(nodes: Mapping[str, Node]) -> float:
-    """Of all processes on the nodes, and of this one, until now."""
-    told = await asyncio.gather(*(node.control.run(SPENT) for node in nodes.values()))
-    return time.process_time() + sum(float(each.stdout) for each in told) / os.sysconf("SC_CLK_TCK")
+async def _cpu_s(nodes: Mapping[str, Node]) -> float:
+    """Returns the CPU time used so far by this process and by all processes on the nodes."""
+    outputs = await asyncio.gather(*(node.control.run(CPU_TICKS) for node in nodes.values()))
+    return time.process_time() + sum(float(each.stdout) for each in outputs) / os.sysconf("SC_CLK_TCK")
 
 
-async def _queued(nodes: Mapping[str, Node], addresses: list[Address], load: Load) -> tuple[Measured, float]:
-    """Fails where packets did not pass through the queues."""
+async def _measure_queued(nodes: Mapping[str, Node], addresses: list[Address], load: Load) -> tuple[LoadResult, float]:
+    """Measures with the queues in place, and asserts that packets passed through them."""
     queueing = Queueing(nodes)
     peers = {name: dict.fromkeys(nodes.keys() - {name}, NO_IMPAIRMENT) for name in nodes}
     await asyncio.gather(*(queueing.add_fault(name, FAULT, peers[name], peers[name]) for name in nodes))
-    measured, cost_ms = await _costing(nodes, addresses, load)
-    told = await asyncio.gather(*(queueing.remove_fault(name, FAULT, {}) for name in nodes))
-    seen = sum(counts["seen"] for each in told for counts in each["packets"].values())
+    measured, cost_ms = await _measure_with_cpu(nodes, addresses, load)
+    outputs = await asyncio.gather(*(queueing.remove_fault(name, FAULT, {}) for name in nodes))
+    seen = sum(counts["seen"] for each in outputs for counts in each["packets"].values())
     assert seen > measured.ok, f"only {seen} packets passed through the queues"
     print(f"{seen / (load.warm_up_s + load.seconds):,.0f} packets a second in the queues")
     return measured, cost_ms
 
 
-def _line(name: str, measured: Measured, cost_ms: float) -> str:
-    return f"{name} {measured.rate:,.0f}/s (p50 {measured.quantile_ms(0.5):.1f} ms, {cost_ms:.3f} ms of processor time)"
+def _line(name: str, measured: LoadResult, cost_ms: float) -> str:
+    return f"{name} {measured.rate:,.0f}/s (p50 {measured.quantile_ms(0.5):.1f} ms, {cost_ms:.3f} ms of CPU)"
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ from raftstorm.checkers.history import History
 
 NODES: Final = 5
 KEYS: Final = 5
-OPERATIONS_A_KEY: Final = 200
+OPERATIONS_PER_KEY: Final = 200
 CASES: Final = (
     {"clients": 10, "waits": True, "unknown": 0.0},
     {"clients": 500, "waits": True, "unknown": 0.0},
@@ -80,7 +80,7 @@ class Clients:
         return History(self._events)
 
     def _invoke(self, process: int) -> None:
-        round_ = self._left // (OPERATIONS_A_KEY * KEYS)
+        round_ = self._left // (OPERATIONS_PER_KEY * KEYS)
         self._left -= 1
         key = f"r{round_ * KEYS + self._rng.randrange(KEYS)}"
         read = self._rng.random() < 0.6

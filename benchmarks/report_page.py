@@ -40,7 +40,7 @@ def main() -> None:
             passed, computed = measure(browser.new_page(), report)
             rows.append([report, f"{report.stat().st_size / 1e6:.2f} MB", f"{passed:.2f} s", f"{computed:.2f} s"])
         browser.close()
-    print(tabulate(rows, headers=["report", "size", "drawn after", "processor time"]))
+    print(tabulate(rows, headers=["report", "size", "drawn after", "CPU time"]))
 
 
 if __name__ == "__main__":

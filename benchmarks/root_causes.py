@@ -29,7 +29,7 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.node_image.bugs import BUGS
 
-WANTED: Final = 0.9
+TARGET: Final = 0.9
 NUMBERS: Final[Mapping[str, type]] = {"keys": int, "nemesis-interval": float, "drift": float, "drift-bound": float}
 
 
@@ -38,7 +38,7 @@ def _any_of(*alternatives: str) -> str:
     return "|".join(re.escape(INVARIANTS[each].text) if each in INVARIANTS else each for each in alternatives)
 
 
-SPEAKS_OF: Final[Mapping[str, str]] = {
+PATTERNS: Final[Mapping[str, str]] = {
     "persistent votes": _any_of("terms-are-kept", "votes-are-kept"),
     "stored before said": _any_of(
         "votes-are-durable-first", "entries-are-durable-first", "leaders-count-what-is-durable"
@@ -95,7 +95,7 @@ SPEAKS_OF: Final[Mapping[str, str]] = {
 }
 """For each invariant, a pattern that matches sentences about it."""
 
-BREAKS: Final[Mapping[str, Sequence[str]]] = {
+VIOLATES: Final[Mapping[str, Sequence[str]]] = {
     "forget-vote": ["persistent votes"],
     "forget-term": ["persistent votes"],
     "vote-without-log-check": ["up-to-date logs are elected"],
@@ -176,17 +176,17 @@ class Diagnosis(NamedTuple):
     """The reported cause, or None if the bug was not found."""
 
     @property
-    def speaks_of(self) -> list[str]:
-        return [rule for rule, words in SPEAKS_OF.items() if re.search(words, self.cause or "")]
+    def named_invariants(self) -> list[str]:
+        return [rule for rule, words in PATTERNS.items() if re.search(words, self.cause or "")]
 
     @property
-    def is_right(self) -> bool:
-        return not set(BREAKS[self.bug]).isdisjoint(self.speaks_of)
+    def is_correct(self) -> bool:
+        return not set(VIOLATES[self.bug]).isdisjoint(self.named_invariants)
 
     @property
     def is_wrong(self) -> bool:
         """True if the cause names an invariant other than the expected ones."""
-        return bool(self.speaks_of) and not self.is_right
+        return bool(self.named_invariants) and not self.is_correct
 
 
 def cause_of(bug: str, seed: int) -> str | None:
@@ -218,15 +218,15 @@ def stored(path: Path | None) -> Iterator[Run]:
 def show(rows: Sequence[Diagnosis]) -> float:
     """Prints the table, and returns the share of invariants that were named for all of their detected bugs."""
     words = {True: "yes", False: "no"}
-    table = [(row.bug, row.runs, "-" if row.cause is None else words[row.is_right], row.cause) for row in rows]
+    table = [(row.bug, row.runs, "-" if row.cause is None else words[row.is_correct], row.cause) for row in rows]
     print(tabulate(table, headers=["bug", "runs", "named", "cause"], tablefmt="github"))
     rules: dict[str, bool] = {}
     for row in rows:
         if row.cause is not None:
-            rule = BREAKS[row.bug][0]
-            rules[rule] = rules.get(rule, True) and row.is_right
+            rule = VIOLATES[row.bug][0]
+            rules[rule] = rules.get(rule, True) and row.is_correct
     found = [row for row in rows if row.cause is not None]
-    right, wrong = sum(row.is_right for row in found), sum(row.is_wrong for row in found)
+    right, wrong = sum(row.is_correct for row in found), sum(row.is_wrong for row in found)
     print(
         f"\n{len(found)} of {len(rows)} bugs found. The cause names the rule for {right}, and another one for {wrong}. "
         f"Of {len(rules)} rules {sum(rules.values())} are named."
@@ -241,7 +241,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=40, help="at most, for each bug")
     parser.add_argument("--store", type=Path)
     options = parser.parse_args()
-    assert BREAKS.keys() == BUGS.keys(), "every bug has its rule"
+    assert VIOLATES.keys() == BUGS.keys(), "every bug has its rule"
     done = {(run.bug, run.seed): run for run in stored(options.store)}
     seeds = range(options.seed, options.seed + options.runs)
     rows = []
@@ -249,7 +249,7 @@ def main() -> int:
         rows.append(diagnose(bug, seeds, done, options.store))
         print(f"{bug}: {rows[-1].cause}", file=sys.stderr, flush=True)
     share = show(rows)
-    return 0 if share >= WANTED and not any(row.is_wrong for row in rows) else 1
+    return 0 if share >= TARGET and not any(row.is_wrong for row in rows) else 1
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 
-WANTED: Final = {100.0: 25.0, 20.0: 50.0}
+TARGETS: Final = {100.0: 25.0, 20.0: 50.0}
 
 
 def verdict_of(simulated: Simulated) -> Verdict:
@@ -37,7 +37,7 @@ def plan_of(seed: int, rate: float, time_limit_s: float, swarm: bool) -> Plan:
 
 def measure(rate: float, swarm: bool, seeds: int, time_limit_s: float) -> float:
     """Returns virtual seconds per CPU second."""
-    virtual_s = simulating_s = judging_s = 0.0
+    virtual_s = simulating_s = checking_s = 0.0
     verdicts: list[str] = []
     for seed in range(1, seeds + 1):
         began = time.process_time()
@@ -46,11 +46,11 @@ def measure(rate: float, swarm: bool, seeds: int, time_limit_s: float) -> float:
         verdicts.append(verdict_of(simulated).value)
         virtual_s += simulated.end / 1e9
         simulating_s += done - began
-        judging_s += time.process_time() - done
-    times = virtual_s / (simulating_s + judging_s)
+        checking_s += time.process_time() - done
+    times = virtual_s / (simulating_s + checking_s)
     print(
         f"{rate:>4g} operations/s, {'a swarm of' if swarm else 'all':10} faults: {virtual_s:6.0f} virtual s in "
-        f"{simulating_s:5.2f} + {judging_s:4.2f} s, {times:5.1f} times ({', '.join(verdicts)})"
+        f"{simulating_s:5.2f} + {checking_s:4.2f} s, {times:5.1f} times ({', '.join(verdicts)})"
     )
     return times
 
@@ -64,9 +64,9 @@ def main() -> int:
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     verdict_of(simulate(plan_of(1, 20.0, 10.0, True)))  # warm-up
     enough = True
-    for rate, wanted in WANTED.items():
+    for rate, target in TARGETS.items():
         for swarm in (False, True):
-            enough &= measure(rate, swarm, options.seeds, options.time_limit) >= wanted
+            enough &= measure(rate, swarm, options.seeds, options.time_limit) >= target
     return 0 if enough else 1
 
 

@@ -21,7 +21,7 @@ from typing import Final
 
 from benchmarks.node_step import ROOT, checked_out
 
-WANTED: Final = 0.9
+TARGET: Final = 0.9
 
 
 class Version:
@@ -29,46 +29,52 @@ class Version:
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
-        self.virtual_s = self.simulating_s = self.judging_s = 0.0
+        self.virtual_s = self.simulating_s = self.checking_s = 0.0
 
-    def ask(self, seed: int) -> tuple[float, ...]:
+    def measure(self, seed: int) -> tuple[float, ...]:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         print(seed, file=self._process.stdin, flush=True)
         return tuple(map(float, self._process.stdout.readline().split()))
 
     def run(self, seed: int) -> None:
-        virtual_s, simulating_s, judging_s = self.ask(seed)
+        virtual_s, simulating_s, checking_s = self.measure(seed)
         self.virtual_s += virtual_s
         self.simulating_s += simulating_s
-        self.judging_s += judging_s
+        self.checking_s += checking_s
 
     @property
     def speed(self) -> float:
-        return self.virtual_s / (self.simulating_s + self.judging_s)
+        return self.virtual_s / (self.simulating_s + self.checking_s)
 
     @property
-    def speed_of_the_simulator(self) -> float:
+    def simulator_speed(self) -> float:
         return self.virtual_s / self.simulating_s
 
 
-def describe(tree: Path) -> None:
+def write_metadata(tree: Path) -> None:
     """Writes package metadata into the tree, so that its workloads and faults take precedence over installed ones."""
     project = tomllib.loads((tree / "pyproject.toml").read_text("utf-8"))["project"]
     folder = tree / f"{project['name']}-{project['version']}.dist-info"
     folder.mkdir()
     (folder / "METADATA").write_text(f"Name: {project['name']}\nVersion: {project['version']}\n", "utf-8")
     groups = (
-        "\n".join([f"[{group}]", *(f"{name} = {place}" for name, place in points.items())])
+        "\n".join([f"[{group}]", *(f"{name} = {target}" for name, target in points.items())])
         for group, points in project["entry-points"].items()
     )
     (folder / "entry_points.txt").write_text("\n".join(groups), "utf-8")
 
 
+def _worker(tree: Path) -> Path:
+    """Each version runs its own worker, because the simulator's Python interface changes between versions."""
+    current = tree / "benchmarks/swarm_worker.py"
+    return current if current.exists() else tree / "benchmarks/simulating.py"
+
+
 @contextmanager
 def version(tree: Path) -> Iterator[Version]:
     with subprocess.Popen(
-        [sys.executable, Path(__file__).with_name("swarm_worker.py")],
+        [sys.executable, _worker(tree)],
         env={**os.environ, "PYTHONPATH": str(tree)},
         cwd=tree,
         stdin=subprocess.PIPE,
@@ -77,7 +83,7 @@ def version(tree: Path) -> Iterator[Version]:
     ) as process:
         assert process.stdout is not None
         simulator = Path(process.stdout.readline().strip())
-        assert simulator.resolve().is_relative_to(tree.resolve()), f"{simulator} is not of {tree}"
+        assert simulator.resolve().is_relative_to(tree.resolve()), f"{simulator} is outside {tree}"
         yield Version(process)
 
 
@@ -88,20 +94,20 @@ def main() -> int:
     options = parser.parse_args()
     with ExitStack() as stack:
         tree = stack.enter_context(checked_out(options.against))
-        describe(tree)
+        write_metadata(tree)
         older = stack.enter_context(version(tree))
         newer = stack.enter_context(version(ROOT))
         for one in (older, newer):
-            one.ask(0)  # warm-up
+            one.measure(0)  # warm-up
         for seed in range(1, options.seeds + 1):
             for one in (older, newer) if seed % 2 else (newer, older):
                 one.run(seed)
             print(f"seed {seed}: {newer.speed / older.speed:.3f}", file=sys.stderr, flush=True)
     ratio = newer.speed / older.speed
-    alone = newer.speed_of_the_simulator, older.speed_of_the_simulator
+    alone = newer.simulator_speed, older.simulator_speed
     print(f"{newer.speed:.1f} virtual seconds a second, before {older.speed:.1f}: {ratio:.3f}")
     print(f"without checkers {alone[0]:.1f}, before {alone[1]:.1f}: {alone[0] / alone[1]:.3f}")
-    return 0 if ratio >= WANTED else 1
+    return 0 if ratio >= TARGET else 1
 
 
 if __name__ == "__main__":

@@ -1,7 +1,4 @@
-"""A worker for swarm_speed.py that simulates and checks one run per seed on its input, and prints the timings.
-
-It also runs under older versions, so it may use only what they provide.
-"""
+"""A worker for swarm_speed.py that simulates and checks one run per seed on its input, and prints the timings."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.simulation import simulate as simulator
 
 
-def took(seed: int) -> tuple[float, float, float]:
+def measure(seed: int) -> tuple[float, float, float]:
     """Returns virtual seconds, and the CPU seconds for simulating and for checking."""
     plan = read_plan({**DEFAULTS, "swarm": True, "seed": seed})
     began = time.process_time()
@@ -27,7 +24,7 @@ def took(seed: int) -> tuple[float, float, float]:
 def main() -> None:
     print(simulator.__file__, flush=True)
     for line in sys.stdin:
-        print(*took(int(line)), flush=True)
+        print(*measure(int(line)), flush=True)
 
 
 if __name__ == "__main__":

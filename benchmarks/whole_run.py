@@ -28,19 +28,19 @@ MAX_OVERHEAD = 0.25
 """The allowed overhead, as a fraction of the workload's duration."""
 
 
-def measure(words: Sequence[str]) -> dict[str, float]:
+def measure(arguments: Sequence[str]) -> dict[str, float]:
     """Returns the seconds of each phase and the total."""
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as folder:
-        command = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "run", *words, "--json"]
+        command = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "run", *arguments, "--json"]
         environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
         began = time.monotonic()
         done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
         all_s = time.monotonic() - began
     if done.returncode == 3:
         raise SystemExit(done.stderr)
-    told: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
-    phases = {phase["name"]: (phase["end"] - phase["begin"]) / 1e9 for phase in told["phases"]}
-    return {f"{told['verdict']}, all": all_s, **phases}
+    verdict: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
+    phases = {phase["name"]: (phase["end"] - phase["begin"]) / 1e9 for phase in verdict["phases"]}
+    return {f"{verdict['verdict']}, all": all_s, **phases}
 
 
 def main() -> None:
@@ -49,18 +49,18 @@ def main() -> None:
     parser.add_argument("--time-limit", type=float, default=60)
     parser.add_argument("--cluster", default="docker")
     parser.add_argument("--nemesis", default="usual")
-    asked = parser.parse_args()
-    if asked.cluster == "docker":
+    options = parser.parse_args()
+    if options.cluster == "docker":
         ensure(print)
-    words = ["--time-limit", str(asked.time_limit), "--cluster", asked.cluster, "--nemesis", asked.nemesis]
-    measured = [measure([*words, "--seed", str(seed)]) for seed in range(1, asked.rounds + 1)]
+    arguments = ["--time-limit", str(options.time_limit), "--cluster", options.cluster, "--nemesis", options.nemesis]
+    measured = [measure([*arguments, "--seed", str(seed)]) for seed in range(1, options.rounds + 1)]
     names = list(dict.fromkeys(name for each in measured for name in each))
     rows = [[name, *(round(each[name], 1) if name in each else "" for each in measured)] for name in names]
-    print(tabulate(rows, headers=["seconds", *(f"seed {seed}" for seed in range(1, asked.rounds + 1))]))
+    print(tabulate(rows, headers=["seconds", *(f"seed {seed}" for seed in range(1, options.rounds + 1))]))
     all_s = median(next(iter(each.values())) for each in measured)
-    target_s = asked.time_limit * (1 + MAX_OVERHEAD)
+    target_s = options.time_limit * (1 + MAX_OVERHEAD)
     print(f"load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} CPUs")
-    print(f"{all_s:.1f} s in all, within {target_s:g} s: {'yes' if all_s <= target_s else 'NO'}")
+    print(f"{all_s:.1f} s in total, within {target_s:g} s: {'yes' if all_s <= target_s else 'NO'}")
 
 
 if __name__ == "__main__":
