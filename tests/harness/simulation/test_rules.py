@@ -257,6 +257,18 @@ def test_acknowledged_log_matches_the_leader(led: Scene, terms: list[int], holds
     assert led.violations == ([] if holds else ["matches-are-true"])
 
 
+def test_a_new_leader_need_not_append_a_no_op() -> None:
+    scene = Scene()
+    leader = scene.start(FakeRaft("n1", 2, vote="n1", role=Role.CANDIDATE, terms=[1], configuration=THREE))
+    scene.receive(leader, "n2", VoteResponse(2, True))
+    leader.role = Role.LEADER
+    scene.ready(leader)
+    scene.append(leader, 2)
+    follower = scene.start(FakeRaft("n2", 2, terms=[1, 2], configuration=THREE))
+    scene.follow(follower, "n1", Heartbeat(2, 0, 1), 2)
+    assert scene.violations == []
+
+
 @pytest.mark.parametrize(
     ("stored", "left", "holds"),
     [
