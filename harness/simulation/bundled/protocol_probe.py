@@ -10,6 +10,9 @@ from collections.abc import Mapping
 from itertools import chain, count
 from typing import Any, Final
 
+import msgspec
+
+from raftstorm.checkers.raft_invariants import APPLICATION
 from raftstorm.harness.simulation.bundled.probe_requests import (
     ALL_KEYS,
     AT_THE_LIMITS,
@@ -99,6 +102,10 @@ class ProtocolProbe:
         for _ in range(ROUNDS):
             for request in generator.one_of_each():
                 await self._execute(request)
+        if APPLICATION in self._features:  # otherwise expiry is the harness's own code, and nothing waits for it
+            await self._check_short_ttls(generator)
+
+    async def _check_short_ttls(self, generator: RequestGenerator) -> None:
         generator.ttls_ms += (SHORT_TTL_MS, SHORT_TTL_MS)
         before_expiry = self._world.now() + SHORT_TTL_MS * NS // 2000
         expiring = [{"op": "write", "key": ALL_KEYS[0], "value": 1}, {"op": "acquire", "key": KEYS["lock"][0]}]
@@ -176,9 +183,9 @@ class ProtocolProbe:
     def _compare(self, request: Request, response: dict[str, Any], expected: Mapping[str, Any], rule: str) -> None:
         for field, value in expected.items():
             if not json_equal(response.get(field), value):
-                actual = response.get(field) if field != "ok" or "error" not in response else response["error"]
-                what = f"{self._node} responds to {_show(request)} with {field} = {_show(actual)}, not {_show(value)}"
-                raise ProbeFailed(rule, self._node, what)
+                raise ProbeFailed(
+                    rule, self._node, f"{self._node} {_describe_mismatch(request, response, field, value)}"
+                )
 
     async def _call(self, request: Request, node: str | None = None) -> dict[str, Any]:
         """Returns the response, after retrying transient errors where that is safe."""
@@ -215,6 +222,17 @@ class ProtocolProbe:
         )
 
 
+def _describe_mismatch(request: Request, response: dict[str, Any], field: str, expected: Any) -> str:
+    actual = response.get(field)
+    if field == "ok" and not actual:
+        return f"refuses {_show(request)} with {response.get('error')}"
+    if field == "value" and isinstance(actual, list):
+        for key, value, right in zip(request.get("keys", ()), actual, expected or (), strict=False):
+            if not json_equal(value, right):
+                return f"reads {_show(value)} from {key[:20]}, but it should hold {_show(right)}"
+    return f"responds to {_show(request)} with {field} {_show(actual)} instead of {_show(expected)}"
+
+
 def _show(value: Any) -> str:
-    text = repr(value)
+    text = msgspec.json.encode(value).decode()
     return text if len(text) <= 160 else f"{text[:157]}..."
