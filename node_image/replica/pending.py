@@ -60,6 +60,15 @@ class Pending:
             self.size_bytes -= len(proposal.data)
         return found
 
+    def pop_older_than(self, term: int) -> Iterator[Proposal]:
+        """Removes and yields the proposals of earlier terms."""
+        for index in sorted(self._proposals):
+            for proposal in self.pop(index):
+                if proposal.term < term:
+                    yield proposal
+                else:
+                    self.add(index, proposal)
+
     def pop_through(self, index: int) -> Iterator[Proposal]:
         """Removes and yields all proposals at or before `index`."""
         for covered in sorted(i for i in self._proposals if i <= index):

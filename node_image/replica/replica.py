@@ -79,6 +79,9 @@ class Replica:
         self._timers = Timers()
         self._number = incarnation << 32
         self._pending = Pending()
+        self._applied_term = 0
+        self._superseded_below = 0
+        """No pending proposal has a lower term."""
         self._confirming: DeadlineMap[_WaitingRead] = DeadlineMap()
         """Linearizable reads whose index is not known yet, by the context passed to Raft."""
         self._waiting: DeadlineMap[_WaitingRead] = DeadlineMap()
@@ -174,6 +177,7 @@ class Replica:
         """Applies committed entries. Each must be passed once, in order."""
         for entry in entries:
             result = self._machine.apply(entry)
+            self._applied_term = entry.term
             if result is None and entry.kind is EntryKind.CONFIGURATION:
                 self._administration.committed(entry)
             for proposal in self._pending.pop(entry.index):
@@ -273,9 +277,25 @@ class Replica:
             number = self._forward(client, leader, now + self._config.forward_timeout_s, definite=False)
             self._writes_out.setdefault(leader, []).append((number, data))
 
-    def _propose(self, origin: Origin, data: bytes, now: float) -> None:
+    def _is_overloaded(self) -> bool:
         pending, limits = self._pending, self._config
-        if len(pending) >= limits.max_pending or pending.size_bytes >= limits.max_pending_bytes:
+        return len(pending) >= limits.max_pending or pending.size_bytes >= limits.max_pending_bytes
+
+    def _fail_superseded(self) -> None:
+        """Fails proposals from before the term of the last applied entry, since terms never decrease along a log.
+
+        They may lie beyond the end of the log. If they filled the limit, a re-elected leader would refuse the very
+        commands that could advance the log to them.
+        """
+        if self._superseded_below < self._applied_term:
+            self._superseded_below = self._applied_term
+            for proposal in self._pending.pop_older_than(self._applied_term):
+                self._respond(proposal.origin, error_response("overwritten", definite=True, leader=self._raft.leader))
+
+    def _propose(self, origin: Origin, data: bytes, now: float) -> None:
+        if self._is_overloaded():
+            self._fail_superseded()
+        if self._is_overloaded():
             detail = "too many proposals are pending"
             self._respond(origin, error_response("unavailable", definite=True, leader=self._raft.leader, detail=detail))
             return

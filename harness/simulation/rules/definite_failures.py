@@ -1,7 +1,8 @@
 """Checks that a command is reported as definitely failed only if it can never take effect.
 
-Once a leader has appended a command, it may report a definite failure only after something is committed at that index.
-Only the leader's own clients are tracked, since forwarded commands arrive under the follower's request numbers.
+Once a leader has appended a command, it may report a definite failure only after something is committed at that index,
+or an entry of a later term before it. Only the leader's own clients are tracked, since forwarded commands arrive
+under the follower's request numbers.
 """
 
 from __future__ import annotations
@@ -45,7 +46,8 @@ class DefiniteFailureChecker:
         if position is None or response.get("ok") or not response.get("definite"):
             return
         term, index = position
-        if index > len(self._committed):
+        superseded = bool(self._committed) and self._committed[-1].entry.term > term
+        if index > len(self._committed) and not superseded:
             what = (
                 f"{node} tells a client that its command has failed ({response.get('error')}), but entry {index} of "
                 f"term {term}, which holds it, may still be committed"

@@ -506,3 +506,15 @@ def test_a_lease_read_of_an_object_forwarded() -> None:
     leader.hear("n1", wire.decode(wire.encode(sent.message)))
     follower.hear("n2", leader.sent()[0].message)
     assert follower.answers() == [{"id": 7, "ok": True, "value": True, "index": 1}]
+
+
+def test_overwritten_proposals_beyond_the_log_do_not_block_a_reelected_leader() -> None:
+    bench = leading()
+    bench.raft.term, bench.raft.last_index = 1, 10
+    for _ in range(CONFIG.max_pending):
+        bench.ask(**WRITE)
+    bench.raft.term, bench.raft.last_index, bench.raft.log = 2, 1, []
+    bench.commit()
+    bench.ask(**WRITE)
+    assert bench.answers() == [refused("overwritten")] * CONFIG.max_pending
+    assert [entry.index for entry in bench.raft.log] == [2]
