@@ -24,12 +24,12 @@ Check = Callable[[], Awaitable[Problem | None]]
 class FinalChecks:
     """Calls `report` with the id and text of a violation, which must add it to `findings`."""
 
-    def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized, *, lease_reads: bool) -> None:
+    def __init__(self, cluster: SimulatedCluster, report: Report, findings: Sized) -> None:
         self._cluster = cluster
         self._report = report
         self._findings = findings
         self._rest = partial(wait_for_rest, cluster)
-        self._probe = ProtocolProbe(cluster, lease_reads=lease_reads)
+        self._probe = ProtocolProbe(cluster)
 
     async def before_restart(self) -> None:
         await self._run(self._rest, self._probe.check_administration, self._rest, self._probe.check_requests)

@@ -20,8 +20,8 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.harness.errors import CannotRun, HealFailed
+from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
+from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.run.checking.completeness import Finding
 from raftstorm.harness.run.config.experiment import Experiment
@@ -39,6 +39,7 @@ from raftstorm.harness.run.driver.monitor import Monitor
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.script import Script
 from raftstorm.harness.simulation import swarm
+from raftstorm.harness.simulation.bundled.implementation import describe_node_error
 from raftstorm.harness.simulation.capabilities import capabilities
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.final_checks import FinalChecks
@@ -179,6 +180,11 @@ class Simulation:
             self._find("liveness", "somebody-is-elected", str(error))
         except HealFailed as error:
             self._find("liveness", "everything-heals", str(error))
+        except Exception as error:
+            what = describe_node_error(error) if APPLICATION in self._implementation.features else None
+            if what is None or isinstance(error, RaftstormError):
+                raise
+            self._find("safety", "nodes-keep-running", describe_violation("nodes-keep-running", what))
         finally:
             self._implementation.close()
         return self._collect()
@@ -210,11 +216,8 @@ class Simulation:
         monitor.stop()
 
     async def _run_with_final_checks(self, coordinator: Coordinator) -> None:
-        experiment = self._plan.experiment
-        # A drift bound of the user's choice can make leases shorter than the heartbeat interval.
-        lease_reads = "leases" in self._implementation.features and experiment.drift_bound is None
         report = partial(self._find, "quiescence")
-        checks = FinalChecks(self.cluster, report, self.outcome.findings, lease_reads=lease_reads)
+        checks = FinalChecks(self.cluster, report, self.outcome.findings)
 
         async def before_restart() -> bool:
             self._check_caught_up(coordinator)

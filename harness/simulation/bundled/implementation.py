@@ -5,7 +5,9 @@ from __future__ import annotations
 import traceback
 from collections.abc import Mapping
 from importlib import import_module
+from pathlib import Path
 from random import Random
+from types import FrameType
 from typing import Any, Final, cast
 
 from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES
@@ -27,6 +29,20 @@ PROGRESS_TIMEOUTS: Final = 12.0
 
 def node_settings(**settings: Any) -> NodeSettings:
     return NodeConfig(**settings)
+
+
+def describe_node_error(error: Exception) -> str | None:
+    """Describes an exception that the node's code raised outside an input, such as in decoding a message."""
+    frames = [(frame, line) for frame, line in traceback.walk_tb(error.__traceback__) if _is_in_node(frame)]
+    if not frames:
+        return None
+    frame, line = frames[-1]
+    file = "/".join(Path(frame.f_code.co_filename).parts[-2:])
+    return f"the node failed at {file}:{line} in {frame.f_code.co_name} with {type(error).__name__}: {error}"
+
+
+def _is_in_node(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).startswith(("raftstorm.node_image.", "node_image."))
 
 
 class BundledImplementation:

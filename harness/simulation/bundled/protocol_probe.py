@@ -53,14 +53,15 @@ class ProbeFailed(Exception):
 
 
 class ProtocolProbe:
-    """Its methods raise ProbeFailed. With `lease_reads`, a newly elected leader must be able to keep a lease."""
+    """Its methods raise ProbeFailed."""
 
-    def __init__(self, cluster: SimulatedCluster, *, lease_reads: bool) -> None:
+    def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
         self._world = cluster.world
         self._rng = cluster.world.random("probe")
         self._features = cluster.implementation.features
-        self._lease_reads = lease_reads
+        self._stable_term: int | None = None
+        """The term in which the cluster was at rest. While it lasts, no error is transient."""
         self._read_modes = ["linearizable", "sequential"]
         self._model = ProtocolModel()
         self._connections: dict[str, RaftConnection] = {}
@@ -88,12 +89,19 @@ class ProtocolProbe:
             response = await self._call({"op": "transfer", "to": target})
             if self._leader() != target:  # an earlier attempt may have succeeded after its response
                 self._compare({"op": "transfer", "to": target}, response, {"ok": True, "leader": target}, SERVED)
-            elif self._lease_reads:  # a failed transfer ends leases for its term, so only a new term must have one
+            elif (
+                self._has_lasting_leases()
+            ):  # a failed transfer ends leases for its term, so only a new term must have one
                 self._read_modes.append("lease")
+
+    def _has_lasting_leases(self) -> bool:
+        """A large drift bound makes a lease end before the next heartbeat can renew it."""
+        config: Any = self._cluster.machines[self._node].config
+        return "leases" in self._features and config.raft.lease_s > 1.5 * config.heartbeat_interval_s
 
     async def check_requests(self) -> None:
         """Leaves keys with short times to live behind, so the cluster must come to rest before `check_state`."""
-        self._index = len(self._cluster.safety.committed)
+        self._index, self._stable_term = len(self._cluster.safety.committed), self._term()
         for request in MALFORMED:
             await self._expect(request, {"ok": False, "error": BAD_REQUEST, "definite": True})
         await self._execute(self._rng.choice(AT_THE_LIMITS))
@@ -118,6 +126,7 @@ class ProtocolProbe:
         """Reads all keys from every node, and retries the last command that had a session."""
         for key in [key for key, ttl_ms in self._model.ttls.items() if ttl_ms == SHORT_TTL_MS]:
             self._model.expire(key)
+        self._stable_term = self._term()
         read = {"op": "read", "keys": ALL_KEYS}
         for name in self._members():
             await self._expect(read, self._model.execute(read, 0), DURABLE if restarted else CONFORMS, name)
@@ -196,7 +205,8 @@ class ProtocolProbe:
             response = await self._send(node or leader or self._rng.choice(self._members()), request, TIMEOUT_S)
             if response.get("error") not in _TRANSIENT_ERRORS:
                 return response
-            if self._world.now() > deadline or not (response.get("definite") or operation in _IDEMPOTENT):
+            may_retry = self._term() != self._stable_term and (response.get("definite") or operation in _IDEMPOTENT)
+            if not may_retry or self._world.now() > deadline:
                 what = f"{self._node} refuses {_show(request)} with {response['error']} in a healed, idle cluster"
                 raise ProbeFailed(SERVED, self._node, what)
             await self._world.sleep(RETRY_INTERVAL_S)
@@ -211,6 +221,9 @@ class ProtocolProbe:
         except (TimeoutError, Unreachable, Disconnected):
             what = f"{node} does not respond to {_show(request)} in a healed, idle cluster"
             raise ProbeFailed(SERVED, node, what) from None
+
+    def _term(self) -> int:
+        return max((machine.node.raft.term for machine in self._cluster.running if machine.node), default=0)
 
     def _leader(self) -> str | None:
         return None if self._cluster.leader is None else self._cluster.leader.name

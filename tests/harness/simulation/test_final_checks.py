@@ -16,6 +16,7 @@ from raftstorm.harness.simulation.bundled.application_checker import KeyValueChe
 from raftstorm.harness.simulation.bundled.duplicate_checker import DuplicateChecker
 from raftstorm.harness.simulation.final_checks import FinalChecks
 from raftstorm.harness.simulation.simulate import Simulated, simulate
+from raftstorm.node_image.driver import wire
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.leader import Leadership
@@ -206,3 +207,10 @@ def test_root_cause_of_a_crash_quotes_the_exception(monkeypatch: Patch) -> None:
     line = fail_at_entry_30.__code__.co_firstlineno + 2
     assert cause["rule"] == "nodes-keep-running"
     assert f"at simulation/test_final_checks.py:{line} in fail_at_entry_30 with KeyError: 'lost entry'" in cause["text"]
+
+
+def test_exception_in_the_message_codec_is_a_finding(monkeypatch: Patch) -> None:
+    monkeypatch.setattr(wire, "_DECODERS", {})
+    [finding] = run().findings
+    assert finding.rule == "nodes-keep-running"
+    assert "at driver/wire.py:" in finding.text
