@@ -18,6 +18,7 @@ from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.on_nodes.clock import timed_waits, vdso
 from raftstorm.harness.on_nodes.clock.machine import MACHINES
 from raftstorm.harness.shell.execution import FaultError, run
+from raftstorm.harness.system import traits
 
 TIMEOUT_S: Final = 60.0
 _TEST_OFFSET_S: Final = 100_000
@@ -54,6 +55,11 @@ class ClockSetup:
 
 DEFAULT_CLOCKS: Final = ClockSetup()
 NO_CLOCKS: Final = ClockSetup(None)
+
+
+def choose_method(system: object) -> ClockSkew:
+    """Choose libfaketime, which needs no ptrace, only for servers that read their clocks in libc and report them."""
+    return "libfaketime" if traits(system).bears_drift else "vdso"
 
 
 @cache

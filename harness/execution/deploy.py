@@ -15,12 +15,12 @@ from threading import Event
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cluster.clock_setup import ClockSetup
+from raftstorm.harness.cluster.clock_setup import ClockSetup, choose_method
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution import tcpdump
-from raftstorm.harness.node.layout import ClockSkew, DeclaredPorts
+from raftstorm.harness.node.layout import DeclaredPorts
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.limitations import find_limitations, skipped_faults
@@ -178,9 +178,7 @@ async def _processes(deployment: Deployment) -> Cluster:
 def _clock_setup(deployment: Deployment) -> ClockSetup:
     """Chooses how to skew clocks. Nothing is injected into the servers of a run that cannot have clock faults."""
     experiment = deployment.plan.experiment
-    # Such servers read their clocks through libc and report them, which is all that libfaketime needs.
-    faketime = traits(plugins.load("system", experiment.system)).bears_drift and experiment.compose is None
-    method: ClockSkew = "libfaketime" if faketime else "vdso"
+    method = choose_method(plugins.load("system", experiment.system)) if experiment.compose is None else "vdso"
     if experiment.drifts or any(plugins.load("fault", kind).needs == "clocks" for kind in experiment.nemesis):
         return ClockSetup(method)
     if experiment.steered and "clocks" not in find_limitations(experiment):

@@ -23,6 +23,7 @@ from typing import Any, Final, Protocol
 from uuid import uuid4
 
 from raftstorm.harness import plugins
+from raftstorm.harness.cluster.clock_setup import ClockSetup, choose_method
 from raftstorm.harness.cluster.cluster import Cluster
 from raftstorm.harness.cluster.docker import fuse
 from raftstorm.harness.cluster.docker.cluster import DockerCluster
@@ -209,9 +210,9 @@ def on_one_local(
 ) -> Iterator[Callable[[Check], None]]:
     """Like `on_one` for local nodes, with faulty disks if requested and available."""
     name = f"test-conformance-{uuid4().hex[:8]}"
-    with on_one(
-        LocalCluster(name, names, faulty_disks=faulty_disks and not faulty_disk.unavailable_reason()), config, system
-    ) as do:
+    faulty_disks = faulty_disks and not faulty_disk.unavailable_reason()
+    clocks = ClockSetup(choose_method(plugins.load("system", system)))
+    with on_one(LocalCluster(name, names, faulty_disks=faulty_disks, clocks=clocks), config, system) as do:
         yield do
     folder = run_directories.base() / name
     assert not folder.exists()
