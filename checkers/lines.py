@@ -22,7 +22,7 @@ from raftstorm.checkers.events import Event, EventType
 Column = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
-CHUNK_BYTES: Final = 1 << 18
+CHUNK_BYTES: Final = 1 << 17
 """Small enough for the objects of one chunk to stay in the CPU cache."""
 
 INVOKE, OK, FAIL, INFO = range(4)

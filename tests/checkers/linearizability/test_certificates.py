@@ -139,7 +139,7 @@ def test_operations_concurrent_with_the_core_count() -> None:
 
 
 def test_a_counterexample_that_is_too_large_is_not_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.checkers.linearizability.validate_counterexample.MOST_STEPS", 2)
+    monkeypatch.setattr("tests.checkers.linearizability.validate_counterexample.MAX_STEPS", 2)
     assert core_flaw(operations(STALE), [0, 2, 4], None) == "more than 2 steps would have to be tried"
 
 

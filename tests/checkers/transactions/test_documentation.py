@@ -22,14 +22,12 @@ PAGE = manual_page("transactions.md")
 TEXT = PAGE.read_text("utf-8")
 FILE = re.compile(r"^```edn file=(\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^```console exit=(\d)\n\$ raftstorm (.*?)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-LINE = re.compile(r"process (\d+), (\d+) to (\d+)?(, failed)?: (.*)")
+LINE = re.compile(r"p(\d+) (\d+)-(\d+)( failed)?: (.*)")
 
 
 def examples() -> Iterator[tuple[str, str]]:
-    for section in re.split(r"^### ", TEXT, flags=re.MULTILINE)[1:]:
-        first = re.split("[:,]", section)[0]
-        for kind, block in re.findall(r"```history ?(\S*)\n(.*?)```", section, re.DOTALL):
-            yield kind or first, block
+    for kind, cell in re.findall(r"^\| (\S+) \| [^|]+ \| (`p\d.*) \|$", TEXT, re.MULTILINE):
+        yield kind, cell.replace("`", "").replace("<br>", "\n")
 
 
 def parsed(line: str) -> Txn:
@@ -86,11 +84,12 @@ def test_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytes
         out = "\n".join(line.rstrip() for line in capsys.readouterr().out.rstrip().split("\n"))
         return f"```console exit={block[1]}\n$ raftstorm {block[2]}\n{out}\n```"
 
-    found = COMMAND.sub(replayed, TEXT)
+    found, commands = COMMAND.subn(replayed, TEXT)
+    assert commands == TEXT.count("$ raftstorm")
     if "RAFTSTORM_WRITE_DOCS" in os.environ:
         PAGE.write_text(found)
     else:
-        assert found == TEXT, "what is printed has changed; see above for the command that writes the page anew"
+        assert found == TEXT, "the output changed; set RAFTSTORM_WRITE_DOCS=1 to update the page"
     expecting = re.findall(r"`--expect ([a-z-]+)`, and without", TEXT)
     assert [command("check", "on-call.edn", "--model", "rw-register", "--expect", each) for each in expecting] == [1]
     assert command("check", "on-call.edn", "--model", "rw-register") == 1
