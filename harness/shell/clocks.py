@@ -67,6 +67,11 @@ class _NodeClock(ABC):
     async def explain_silence(self) -> str:
         return "the server does not report its time"
 
+    async def is_starting(self) -> bool:
+        """Return True if the server cannot give evidence yet because it does not listen."""
+        listening = f"grep -qsE ':{self.node.layout.client_port:04X} [0-9A-F]+:0000 0A ' /proc/net/tcp /proc/net/tcp6"
+        return (await self.node.control.run(listening)).exit_code != 0
+
     async def process_state(self) -> str:
         pid = await node_pid(self.system, self.node)
         return GONE if pid is None else await process_state(self.node, pid)
@@ -163,9 +168,9 @@ async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> 
             return details
         if (offset_s := await clock.read()) is not None:
             return details | _compare(clock, offset_s, clock.total_s)
-        # Healing accepts a dead or paused server, since it sees the new offset once it runs again.
+        # Healing accepts a dead, paused or starting server, since it sees the new offset once it runs.
         state = await clock.process_state()
-        if seconds or state not in (GONE, STOPPED):
+        if seconds or not (state in (GONE, STOPPED) or await clock.is_starting()):
             raise FaultError(f"{clock.node.name}: {await clock.explain_silence()} (process state {state})")
         return details | {"process": state}
 

@@ -6,11 +6,12 @@ import asyncio
 import os
 import platform
 import shutil
+import socket
 import subprocess
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -25,6 +26,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.node import Node
 from raftstorm.harness.on_nodes.clock.elf import Elf
 from raftstorm.harness.on_nodes.clock.machine import MACHINES
+from raftstorm.harness.shell import clocks
 from raftstorm.harness.shell.clocks import ShellClocks
 from raftstorm.harness.shell.process_state import STOPPED, signal
 from raftstorm.harness.shell.server import kill_server, server_pid, start_server
@@ -183,6 +185,20 @@ def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
 
     script = '(while sleep 0.05; do date; done > /dev/null &); exec "$0" "$1"'
     with_server(["sh", "-c", script, build("static")], check)
+
+
+def test_a_fault_can_end_while_the_server_starts(build: Callable[[str], str], monkeypatch: pytest.MonkeyPatch) -> None:
+    async def check(server: Server, faults: ShellClocks) -> None:
+        assert (await faults.shift("fault", {"n1": 5})).effective
+        await kill_server(server.node)
+        layout = replace(server.node.layout, client_port=listener.getsockname()[1])  # ends node-start's wait
+        await start_server(replace(server.node, layout=layout), ["sleep", "600"])
+        monkeypatch.setattr(clocks, "RECORD_TIMEOUTS_S", (0.01,))
+        assert (await faults.shift("fault", {"n1": 0})).details["n1"].keys() == {"set_s", "process"}
+        assert not (await faults.verify_healed()).effective
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        with_server([build("static")], check)
 
 
 def test_nothing_is_injected_without_clock_faults(build: Callable[[str], str]) -> None:
