@@ -2,9 +2,9 @@
 
     python -m benchmarks.swarm_speed COMMIT [--seeds 40]
 
-Speed is virtual seconds per CPU second, checking included. The commit is checked out in a temporary worktree, and the
-two versions alternate. A seed may give different runs in each, so only totals are compared. A ratio above 1 means that
-the current version is faster; below 0.9 it exits with 1.
+COMMIT must be release 07b4c14 or later. Speed is virtual seconds per CPU second, checking included. The commit is
+checked out in a temporary worktree, and the two versions alternate. A seed may give different runs in each, so only
+totals are compared. A ratio above 1 means that the current version is faster; below 0.9 it exits with 1.
 """
 
 from __future__ import annotations

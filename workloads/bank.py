@@ -1,7 +1,7 @@
 """bank: money moves between the accounts of a bank, and all accounts are read at once.
 
-A transfer is one transaction: a condition (the balance must be sufficient) and two additions. An account begins with
-100 and its counter at 0: the counter records what has come in and gone out since, so nobody has to open accounts first.
+A transfer is one transaction: a condition (the balance must be sufficient) and two additions. Each account's
+counter stores the change from its initial balance of 100, so accounts need no setup.
 """
 
 from __future__ import annotations

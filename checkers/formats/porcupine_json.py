@@ -53,7 +53,7 @@ def _key_value_fields(line: int, input_: Any, output: Any) -> dict[str, Any]:
     if type(f) is int and 0 <= f < len(KV_CODES) and "key" in request:
         f = KV_CODES[f]
     if not isinstance(f, str):
-        raise HistoryError(line, f"cannot tell which operation {short_repr(input_)} is: name it in Op, or {_HINT}")
+        raise HistoryError(line, f"the operation in {short_repr(input_)} is unknown: name it in Op, or {_HINT}")
     if unknown := (request.keys() - {"op", "key", "value"}) | (response.keys() - {"value", "unknown"}):
         raise HistoryError(line, f"no built-in model checks the field {short_repr(min(unknown))}: {_HINT}")
     argument, result = request.get("value"), response.get("value")

@@ -1,18 +1,14 @@
 """Checks that a read that sees an insert also sees every insert acknowledged before that one was sent.
 
-Two inserts, one acknowledged before the other was sent, have that order under strict serializability. A
-read that has the second but not the first reverses it. Serializability alone permits that, since it does not involve
-time; it happens if transactions are ordered by clocks.
+Strict serializability requires this, but plain serializability does not. It typically fails when transactions are
+ordered by clocks.
 
-Inserts are the `add`s of a set (`write`s in Jepsen's workload), which is read as a whole, or transactions that write a
-key once, read in groups (then only requested keys can be missing). An indeterminate insert is never missing, since it
-may not have happened; but if it is seen, everything that was acknowledged before it was sent must be seen too. An
-element that is added several times counts as acknowledged when the first add was, and as sent when the first was;
-removed ones are never missing.
+Inserts are either adds to a set that is read whole (`write` in Jepsen's workload), or transactions that write a key
+once and are read in groups. Indeterminate inserts and removed elements never count as missing. An element that is added
+repeatedly has the times of its first invocation and first acknowledgement.
 
-For each read it is enough to look at the one of its inserts that was sent last: the inserts acknowledged before that
-are a prefix of all inserts in the order of their acknowledgements, and the read must have the whole prefix. Counting
-its members decides that, so a read costs time proportional to its length.
+It suffices to test the latest insert in each read. The inserts acknowledged before it are a prefix of the
+acknowledgement order, so counting them takes time proportional to the size of the read.
 """
 
 from __future__ import annotations

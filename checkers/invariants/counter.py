@@ -7,9 +7,8 @@ s(i), S(r) the same for subtractions (which are negative):
 
     a(i) + S(r)  <=  what is read  <=  A(r) + s(i)
 
-Both ends are sums that only grow with the history, so one pass is enough. Each read has its own bounds: whether two
-reads contradict each other (one includes an indeterminate add, a later one does not) is for the linearizability
-checker.
+These are running sums, so one pass suffices. Reads are checked individually; the linearizability checker compares them
+with each other.
 """
 
 from __future__ import annotations
@@ -65,7 +64,7 @@ class CounterBounds:
 
 
 def bounds(operations: Iterable[Operation], initial: int) -> list[Bounds]:
-    """The bounds of each completed read, in the order of the responses."""
+    """Returns the bounds of each successful read, in completion order."""
     up_sent = up_known = down_sent = down_known = 0
     before: dict[int, tuple[int, int]] = {}
     found = []

@@ -1,14 +1,12 @@
 """Detects long forks, in which different readers see writes in different orders.
 
-Transactions insert keys, each key once, and others read several keys. If one read sees x and not y, and another y and
-not x, then no order of the two inserts explains both: parallel snapshot isolation permits that, snapshot isolation and
-everything stronger does not (Sovran et al., "Transactional storage for geo-replicated systems", SOSP 2011, section 3).
-With more reads, of overlapping groups of keys, the same contradiction can involve more steps. All of them are cycles of
-the same graph (snapshot_reads.py), so all are found, in time nearly proportional to the length of the history.
+Each key is inserted once. If one read sees x but not y, and another y but not x, no order of the inserts explains both.
+Parallel snapshot isolation permits this; snapshot isolation does not (Sovran et al., "Transactional storage for
+geo-replicated systems", SOSP 2011, section 3). Longer variants are cycles in the same graph (snapshot_reads.py), so all
+are found in near-linear time.
 
-Keys that were inserted more than once (attempts that certainly failed do not count) prove nothing here and make the
-verdict unknown. What a transaction reads from a key that it writes itself is ignored. A value that nobody had inserted
-by then is reported as invented.
+A key with several inserts that did not fail makes the verdict unknown. A transaction's reads of keys that it writes are
+ignored. A value that had not been inserted is reported as invented.
 """
 
 from __future__ import annotations

@@ -1,15 +1,11 @@
-"""Checks that reads never see an increasing number decrease.
+"""Checks that reads never see an increasing number decrease, such as a revision, a clock or a grow-only counter.
 
-For each key, a read that saw a smaller number came before one that saw a greater. Together with the order in which
-reads began and completed (`order="real-time"`: the guarantee of linearizable reads), or with each process's own order
-(`order="process"`: the guarantee of monotonic reads), there must be no cycle. A transaction that reads several keys is
-one read: two transactions that each saw one key further than the other did are a cycle by themselves. That is exact:
-without a cycle, there is an order of all reads in which every key grows.
+A read that saw a smaller number precedes one that saw a greater. The history is valid exactly if these constraints have
+no cycle with real-time order (`order="real-time"`) or each process's own order (`order="process"`). Null is less than
+every number.
 
-Null is a key that nobody has written, and less than every number. Several keys can also be read by a `read` that
-returns {key: number}, as in Jepsen's workload, where an `inc` returns the new value of its key in the same way, which
-counts as seen, as does the result of an `inc` without an argument. Other writes are ignored, so this checks counters
-that are only incremented, sequence numbers, revisions, clocks: whatever the system guarantees never to take back.
+A transaction, or a `read` that returns {key: number}, observes several keys at once. An `inc` counts as a read of its
+result if that is such a map, or if it had no argument. Other writes are ignored.
 """
 
 from __future__ import annotations

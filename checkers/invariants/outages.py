@@ -1,9 +1,8 @@
 """Measures the share of operations that were served, and the longest outage.
 
-An operation is *served* if it was ok, or was refused by the state of its object: "the lock is held" is a response. A
-gap is a time in which some client waits and none is served. It begins when the last operation was served, or with the
-first call after that if nobody waited then, and ends when the next one is served, or otherwise when the last client
-gave up.
+An operation is *served* if it succeeded or was rejected by its object's state, as in "the lock is held". An outage is a
+period in which some client is waiting and none is served. It ends with the next served operation, or when the last
+client gives up.
 """
 
 from __future__ import annotations

@@ -1,19 +1,15 @@
 """Checks a set by following each element through the history, like Jepsen's set-full.
 
-An element is *known* once an add of it was acknowledged, or a read saw it. It is
+An element is *known* once an add of it is acknowledged or a read returns it. It is then classified:
 
-- **lost**: a read that began when it was known did not see it, and neither did any read that ended after that;
-- **stale**: a read that began when it was known did not see it, but a later one did. It was missing for at least the
-  time from when it was known to the last such read; if reads guarantee to be linearizable, that is a contradiction;
-- **stable**: it was seen, and no read that began when it was known missed it;
-- **never read**: no read proves anything: none began after it was known, or its add was never acknowledged and no read
-  saw it, which is fine for an indeterminate add.
+- stable: every later read contains it.
+- stale: a later read missed it, but it reappeared. This is a violation if reads must be linearizable.
+- lost: a later read missed it, and it never reappeared.
+- never read: no read began after it was known, or its add was indeterminate and never observed.
 
-A read may also see something **unexpected** (an element that nobody had added by then, or whose adds certainly failed),
-have an element **twice**, or bring a removed element **back**: it sees it although it began after the remove was
-acknowledged and no add can have come since. Removes may explain why an element is missing (set_observations.py says
-exactly when). Each element is checked separately, by operations that complete before others begin: for elements without
-removes that is all that linearizability implies for them one by one.
+It is also a violation if a read contains an element that had not been added, contains one twice, or resurrects one
+whose removal was acknowledged. set_observations.py defines when a remove explains a missing element. Elements are
+checked separately; without removes, this is all that linearizability implies for each one.
 """
 
 from __future__ import annotations

@@ -1,15 +1,11 @@
 """Tracks when each element of a set was seen or missed, in one pass over the events.
 
-There are two kinds of evidence that an element was in the set: an add that was acknowledged, or a read that saw it. A
-read that does not see it contradicts such evidence if the evidence was complete before the read began, and no remove
-can have come between. Such a remove was invoked before the read completed, and was not acknowledged before the
-evidence began. It is enough to keep the evidence that began last, and the remove that was acknowledged last (an unknown
-one never is: it may still happen).
+An acknowledged add, or a read that returns an element, is evidence of its presence. A later read that misses it is a
+violation unless a remove can have come between: one invoked before the read completed, and not acknowledged before the
+evidence began. So only the latest evidence and the latest remove need to be kept; an indeterminate remove stays
+possible forever. Resurrected elements are found in the same way, with adds and removes exchanged.
 
-Removes and sightings of an element contradict each other in the same way, with add and remove exchanged.
-
-All elements are processed together, as arrays by the element's number, in the order in which they were first added. So
-a read costs time proportional to the number of elements, in machine code.
+The state is kept in arrays indexed by element, so each read is a few vectorised operations.
 """
 
 from __future__ import annotations
@@ -35,7 +31,7 @@ NO_TIME: Final = -1
 
 
 class _OpenRead(NamedTuple):
-    """A read that has begun: which elements it may contradict, and what was known about them then."""
+    """A read in progress: the elements that it covers, and what was known about them when it began."""
 
     scope: Scope
     present_since: Numbers
@@ -64,7 +60,7 @@ class SetObservations:
         self.last_resurrected = np.full(size, NEVER)
         """The last read that began when the element was certainly gone, and that saw it."""
         self.unexpected: dict[Hashable, tuple[Any, Operation]] = {}
-        """Elements that nobody had added by the end of the read that saw them: the value, and the first such read."""
+        """Maps each element that was read before being added to its value and the first such read."""
         self.repeated: list[Operation] = []
         """Reads that had an element twice."""
         self.removes = any(op.f == "remove" for op in self.operations)
@@ -127,7 +123,7 @@ class SetObservations:
         self._saw(op, begun, seen)
 
     def _seen(self, op: Operation, elements: Sequence[Any]) -> Numbers:
-        """The numbers of the elements that were seen, except those that nobody had added by then."""
+        """Returns the numbers of the elements that were read, and records unexpected and duplicate ones."""
         names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
         numbers = np.fromiter(map(self.numbers.get, names, repeat(NEVER)), np.int64, len(names))
         if len(set(names)) < len(names):

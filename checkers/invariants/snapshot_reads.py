@@ -1,4 +1,4 @@
-"""Reads of several objects at once, ordered by what they saw.
+"""Orders multi-object reads by the versions that they saw, and finds cycles in that order.
 
 If every object only moves forward (a number that grows, a key that is inserted once), a read that saw less of one came
 before a read that saw more of it. If all reads are snapshots of one history, these relations, together with the reads'

@@ -1,15 +1,12 @@
 """Finds transfers that add up to a change of balances: a bounded search for a multi-dimensional subset sum.
 
-There are two kinds of candidates. The transfers *in flight* while a read completed are few, and are candidates only
-for a short time. The *unknown* ones remain candidates forever, and there may be thousands; but one that happened
-remains so. So the explanation of the last read is kept, and the next read is explained by a small change of it: some of
-the transfers in flight, and perhaps one indeterminate transfer more or less. First those in flight are tried alone;
-then small choices of them with an indeterminate one, which is looked up by its effect; then the newest indeterminate
-ones one by one, each with those in flight; and only if that finds nothing, everything is searched.
+Transfers in flight during a read are few. Indeterminate ones remain candidates forever and may number thousands, so the
+previous read's solution is kept and adjusted. These are tried in order: the transfers in flight alone; small subsets of
+them plus one indeterminate transfer, looked up by its effect; each recent indeterminate transfer with those in flight;
+and finally a complete search.
 
-That search is complete. An account whose balance is not explained yet must be touched by one more of the remaining
-transfers. So the search branches over those that touch the account with the fewest candidates; a transfer that has been
-tried at one level is not tried again below it. Those that leave the least to explain are tried first.
+The complete search picks the unexplained account with the fewest candidates and branches over the transfers that touch
+it, starting with those that leave the least to explain.
 """
 
 from __future__ import annotations

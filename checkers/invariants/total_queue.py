@@ -7,7 +7,7 @@
   the queue, and the verdict is unknown.
 
 An indeterminate enqueue may have put its element in, or may do so later, or never: it is no loss if the element does
-not appear. An indeterminate dequeue may have removed one element that nobody will ever see, and an indeterminate drain
+not appear. An indeterminate dequeue may have removed one element unobserved, and an indeterminate drain
 any number. So missing elements are excused as far as each can be assigned its own indeterminate dequeue that was
 invoked before the queue was found empty. Each missing element has a deadline, the end of the first operation that found
 the queue empty and began after its enqueue was acknowledged; every indeterminate dequeue invoked before that deadline

@@ -1,21 +1,15 @@
 """Checks that all watchers receive the same events in the same order, without gaps or duplicates.
 
-A watcher asks for everything written after an index, and gets events: an index, and what was written there. Nothing is
-guaranteed about where a response stops, so one response covers the range from the requested index to its last event. In
-that range no event may be missing that is known from another watcher, or from the response to the write itself.
-Catching up is the same from the very beginning, up to the newest write at the time of the request: it must include
-every write that had been acknowledged by then.
+A watch returns (index, value) events after a given index, and may stop anywhere. A catch-up starts at the beginning and
+must include every write acknowledged before it. Values are unique. The anomalies:
 
-What is checked:
+- told-twice, out-of-order: a response's indexes do not increase from the requested one.
+- different-events: two responses disagree about the value at an index.
+- missed-event: a response skips an event that is known from a write or another watcher.
+- invented-event, written-twice: an event has no possible write, or one write has two indexes.
+- write-order: the indexes of writes contradict real-time order.
 
-- the indexes of a response grow, and none is at or below the requested index (told-twice, out-of-order);
-- everybody gets the same event for an index, and it is what was written there (different-events);
-- nothing is missing (missed-event);
-- every event was written by somebody, not by a write that certainly failed, and at one index (invented-event,
-  written-twice);
-- a write that began after another had been acknowledged has a greater index (write-order).
-
-Values are written once. If no watcher caught up, events may have been missed unnoticed, so the verdict is unknown.
+If no watcher caught up, events may have been missed unnoticed, so the verdict is unknown.
 """
 
 from __future__ import annotations
@@ -41,7 +35,7 @@ BEGINNING: Final = float("-inf")
 
 
 class Source(NamedTuple):
-    """The source of what was written at an index: a watcher, or the response to the write."""
+    """The value at an index, and the write or watch that reported it."""
 
     operation: Operation
     value: Any
@@ -53,28 +47,28 @@ class WatchedEvents:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        answers, events, caught_up = 0, 0, 0
+        responses, events, caught_up = 0, 0, 0
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
             feed = _Feed(key, operations, findings)
             feed.check()
-            answers += len(feed.responses)
+            responses += len(feed.responses)
             events += len(feed.known)
             caught_up += sum(op.f == "catch-up" for op in feed.responses)
         unknown = "no watcher caught up" if not caught_up else None if events else "nothing was written"
         return findings.result(
             self.name,
             GUARANTEE,
-            operations=answers,
+            operations=responses,
             unknown=unknown,
             events=events,
-            answers=answers,
+            answers=responses,
             caught_up=caught_up,
         )
 
 
 class _Feed:
-    """The operations on one key. `known`: index -> the first source for it."""
+    """The operations on one key. `known` maps each index to its first source."""
 
     def __init__(self, key: str | None, operations: Iterable[Operation], findings: Findings) -> None:
         own = list(operations)

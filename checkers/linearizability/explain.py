@@ -249,7 +249,7 @@ class _Case(Case[Action]):
         return "lost-write" if excluded else "stale-read"
 
     def _server(self, action: Action) -> object:
-        """Returns the node that answered, or the process if nodes are not recorded."""
+        """Returns the node that responded, or the process if nodes are not recorded."""
         op = self.op(action)
         return op.process if op.completion is None or op.completion.node is None else op.completion.node
 

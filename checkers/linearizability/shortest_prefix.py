@@ -38,7 +38,7 @@ def _until(action: Action, end: int) -> Action | None:
 def first_violation(
     actions: Sequence[Action], found: Violation, decide: Callable[[Sequence[Action]], Outcome], budget: Budget
 ) -> Violation:
-    """Narrows the contradiction `found` to the shortest invalid prefix, as far as the budget allows."""
+    """Narrows the violation `found` to the shortest invalid prefix, as far as the budget allows."""
 
     def find_violation(end: int) -> Violation | None:
         outcome = decide(prefix_until(actions, end))
@@ -50,7 +50,7 @@ def first_violation(
 def shortest_invalid_prefix(
     wrong: int, found: Found, find_violation: Callable[[int], Found | None], budget: Budget
 ) -> tuple[int, Found]:
-    """Binary-searches for the lowest event index with a contradiction, starting from `found` at index `wrong`."""
+    """Binary-searches for the lowest event index with a violation, starting from `found` at index `wrong`."""
     valid = -1
     while wrong - valid > 1:
         middle = (valid + wrong) // 2

@@ -6,8 +6,8 @@ transaction's own earlier writes.
 Keys that are connected through transactions form a group. Groups are independent objects, because linearizability is
 compositional (Herlihy and Wing, 1990, section 3.1).
 
-Indeterminate transactions whose writes nobody read can be dropped: removing them all from a linearization changes only
-states that no remaining transaction observes.
+Indeterminate transactions whose writes were never read can be dropped: removing them all from a linearization changes
+only states that no remaining transaction observes.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 If nothing reads the whole set, each element is an independent boolean register (Herlihy and Wing, 1990, section 3.1).
 Whole reads prevent this split: two reads can be right for every element and still need different orders.
 
-An indeterminate add can be dropped if nobody saw its element, and an indeterminate remove if nobody missed it.
+An indeterminate add can be dropped if its element was never seen, and a remove if it was never missed.
 
 A read that returns an element twice matches no state.
 """

@@ -126,7 +126,7 @@ def assign_deadlines(lifetimes: Lifetimes, due: Mapping[object, Deadline]) -> No
 
 
 def never_empty(lifetimes: Lifetimes) -> Violation:
-    """Builds the contradiction for an empty observation that has no feasible moment."""
+    """Builds the violation for an empty observation that has no feasible moment."""
     empty = min((empty for empty in lifetimes.empties if empty.moment >= empty.end), key=lambda empty: empty.end)
     present = cover((lifetime for lifetime in lifetimes if not (lifetime.lost and lifetimes.unknown_takes)), empty)
     blamed = list(lifetimes) if present is None else present

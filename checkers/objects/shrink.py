@@ -72,7 +72,7 @@ def _exclude_claimed_elements(actions: Sequence[Action], once: Container[Value])
 def shrink(
     model: Model, all_actions: Sequence[Action], found: Violation, shrink_budget: ShrinkBudget
 ) -> Counterexample:
-    """Shrinks the contradiction `found` within the actions `all_actions`."""
+    """Shrinks the violation `found` within the actions `all_actions`."""
     shrinker = _from_suffix(model, all_actions, found, shrink_budget) or _start(
         model, all_actions, found, shrink_budget
     )
