@@ -161,7 +161,7 @@ def _remove_container(client: docker.DockerClient, name: str) -> None:
     except docker.errors.APIError as error:
         if error.status_code != 409:
             raise
-        client.api.wait(name, condition="removed")  # "removal is already in progress": somebody else's
+        client.api.wait(name, condition="removed")  # another process is already removing it
 
 
 def _abandoned(labels: Mapping[str, str]) -> bool:

@@ -41,10 +41,10 @@ for word in sys.argv[4:]:
     dialing[dial.fileno()] = name, dial
 while dialing:
     left = deadline - time.monotonic()
-    answers = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
-    if left <= 0 and not answers:
+    ready = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
+    if left <= 0 and not ready:
         break
-    for number, _ in answers:
+    for number, _ in ready:
         name, dial = dialing.pop(number)
         poll.unregister(number)
         error = dial.getsockopt(SOL_SOCKET, SO_ERROR)

@@ -27,10 +27,10 @@ for word in sys.argv[3:]:
     dialing[dial.fileno()] = name, dial
 while dialing:
     left = deadline - time.monotonic()
-    answers = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
-    if left <= 0 and not answers:
+    ready = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
+    if left <= 0 and not ready:
         break
-    for number, _ in answers:
+    for number, _ in ready:
         name, dial = dialing.pop(number)
         poll.unregister(number)
         try:
@@ -54,7 +54,7 @@ import select, sys, time
 from _socket import SHUT_WR, socket
 began, own = time.monotonic(), sys.argv[2]
 deadline = began + float(sys.argv[1])
-poll, asked = select.poll(), {}
+poll, pending = select.poll(), {}
 for word in sys.argv[3:]:
     name, host, port, size = word.split(",")
     line = socket()
@@ -63,14 +63,14 @@ for word in sys.argv[3:]:
     line.send(bytes(int(size)))
     line.shutdown(SHUT_WR)
     poll.register(line, select.POLLIN)
-    asked[line.fileno()] = name, line, time.monotonic()
-while asked:
+    pending[line.fileno()] = name, line, time.monotonic()
+while pending:
     left = deadline - time.monotonic()
-    answers = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
-    if left <= 0 and not answers:
+    ready = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
+    if left <= 0 and not ready:
         break
-    for number, _ in answers:
-        name, line, since = asked.pop(number)
+    for number, _ in ready:
+        name, line, since = pending.pop(number)
         poll.unregister(number)
         try:
             if line.recv(16):

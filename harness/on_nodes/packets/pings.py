@@ -25,7 +25,7 @@ LARGE_BYTES: Final = 1400
 """The ping size for measuring bandwidth."""
 LARGE_TRAIN_LENGTH: Final = 6
 OVERTAKEN_BY: Final = 3
-"""An unanswered ping is lost once this many later ones have been answered, unless packets overtake each other."""
+"""Without reordering, a ping counts as lost once this many later ones have replies."""
 REPLY_TIMEOUT_S: Final = 0.25
 """How long to wait for replies, on top of the injected delay."""
 SILENT_THRESHOLD: Final = 12
@@ -46,7 +46,7 @@ class Train:
         self._sent: list[float] = []
         self._replies: dict[int, list[float]] = {}
         self._order: list[int] = []
-        """The numbers of answered pings, in the order of their first answers."""
+        """Sequence numbers, in the order of their first replies."""
 
     @property
     def large(self) -> bool:
@@ -86,7 +86,6 @@ class Train:
 
     @property
     def timeout_s(self) -> float:
-        """A ping that is not answered within this time is lost."""
         return REPLY_TIMEOUT_S + self.max_delay_s + self.link.slow_s
 
     @property
@@ -232,9 +231,9 @@ class _Pinger:
         until_s = monotonic() + seconds
         while (left_s := until_s - monotonic()) > 0 and self._poll.poll(left_s * 1000):
             packet, (address, *_) = self._socket.recvfrom(1 << 16)
-            answered = parse_reply(packet, self._id)
-            if answered is not None and address in self._trains:
-                self._trains[address].record_reply(answered, monotonic())
+            number = parse_reply(packet, self._id)
+            if number is not None and address in self._trains:
+                self._trains[address].record_reply(number, monotonic())
 
 
 def echo_request(ident: int, number: int, size: int) -> bytes:
@@ -247,8 +246,8 @@ def parse_reply(packet: bytes, ident: int) -> int | None:
     """Return the sequence number of an echo reply, or None if it is not ours. The IP header is optional."""
     start = (packet[0] & 0x0F) * 4 if packet[0] >> 4 == 4 else 0
     number: int
-    kind, _, _, answered, number = _HEADER.unpack_from(packet, start)
-    return number if kind == _REPLY and answered == ident else None
+    kind, _, _, reply_id, number = _HEADER.unpack_from(packet, start)
+    return number if kind == _REPLY and reply_id == ident else None
 
 
 def checksum(data: bytes) -> int:

@@ -85,7 +85,7 @@ def _validate_signature(client: type[Any], name: str) -> None:
         raise BadInput(f"{_describe(method)} must take ({', '.join(positional + keywords)}).") from None
 
 
-def to_answer(client: type[Any], name: str, result: Any) -> Response:
+def to_response(client: type[Any], name: str, result: Any) -> Response:
     """Convert what a method returned. Raises Refused for a failed compare-and-set, and BadResult."""
     method = getattr(client, name)
     if name == "cas" and not isinstance(result, Response):
@@ -94,15 +94,15 @@ def to_answer(client: type[Any], name: str, result: Any) -> Response:
         if not result:
             raise Refused("mismatch")
         return Response()
-    answer = result if isinstance(result, Response) else Response(value=result)
-    value = None if name in UPDATES else answer.value
+    response = result if isinstance(result, Response) else Response(value=result)
+    value = None if name in UPDATES else response.value
     if name in LISTS:
         if not isinstance(value, Iterable) or isinstance(value, str | bytes | dict):
             raise BadResult(method, value, "a list")
         value = list(value)
     if not _is_recordable(value, text=name in ("generate", "transact", "watch", "watch_to_newest")):
         raise BadResult(method, value, "values as they were written: decode them with int() or json.loads()")
-    return msgspec.structs.replace(answer, value=value)
+    return msgspec.structs.replace(response, value=value)
 
 
 def _is_recordable(value: object, *, text: bool) -> bool:

@@ -155,7 +155,7 @@ def session_class(client: type[Any]) -> type[ClientSession]:
         async def operation(self: ClientSession, *arguments: Any, **keywords: Any) -> Response:
             given = {"min_index": 0, "name": None, **keywords}
             result = await self.call(name, *arguments, **{key: given[key] for key in accepted})
-            return operations.to_answer(client, name, result)
+            return operations.to_response(client, name, result)
 
         return operation
 
